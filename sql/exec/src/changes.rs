@@ -280,8 +280,8 @@ pub struct ChangeLog {
     /// `session_replication_role` is `replica`: foreign keys and ordinary triggers are off.
     pub(crate) is_replica: bool,
     /// The referenced tables whose rows the statement's end will lock, by the foreign key's OID. The
-    /// list may be incomplete (`write::ahead`).
-    pub parents: Vec<(u32, Arc<TableDescriptor>)>,
+    /// list may be incomplete. Without one, inserts request no locks ahead (`write::ahead`).
+    pub parents: Option<Vec<(u32, Arc<TableDescriptor>)>>,
 }
 
 /// The fields of a [`ConstraintChanges`] that grow while the statement runs.
@@ -353,7 +353,7 @@ impl ChangeLog {
             queued: OnceLock::new(),
             pool: pool.clone(),
             is_replica: false,
-            parents: Vec::new(),
+            parents: None,
         }
     }
 

@@ -90,7 +90,8 @@ fn locks_of(run: &Run<'_>, table: &TableDescriptor, row: &[Datum]) -> Vec<(Bytes
         tenant.and_then(|it| sql_rows::row::encode_tenant(table, it).ok()).unwrap_or_default();
     for key in table.foreign_keys.iter().filter(|key| changes.enforces(table, key.oid)) {
         let is_known = |oid: u32| oid == key.oid || Some(oid) == key.parent;
-        if let Some((_, parent)) = changes.parents.iter().find(|(oid, _)| is_known(*oid)) {
+        if let Some((_, parent)) = changes.parents.iter().flatten().find(|(oid, _)| is_known(*oid))
+        {
             let values = key.columns.iter().map_while(|id| row.get(table.position(*id)?));
             let referenced = store::parent_key(encoder, table, key, (parent, &tenant), values);
             wanted.extend(referenced.map(|key| (key, KEY_SHARE)));

@@ -108,7 +108,9 @@ impl WriteResult {
         }
         run.shared.locks_for_removal = lock::locks_for_removal(node);
         let timing = match node {
-            Node::Insert(insert) if lock_ahead::pays(run.txn) => {
+            Node::Insert(insert)
+                if run.ctx.changes.parents.is_some() && lock_ahead::pays(run.txn) =>
+            {
                 Box::pin(ahead::begin(run, insert, rows)).await.map_err(|error| (0, error))?
             }
             _ => Timing::Never,
