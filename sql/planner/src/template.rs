@@ -7,12 +7,14 @@
 //! An expression over constants fails its statement even if no row needs it. Each expression over
 //! only parameters and constants therefore becomes a further parameter, computed before the run.
 
-use sql_parse::Query;
+use std::cell::LazyCell;
+
+use sql_parse::{Literals, Query};
 use sql_plan::{Expr, Plan, PlanCacheMode, PlanOptions};
 use sql_values::stack::grow_stack;
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{Datum, SqlType, TextFormat};
 
-use crate::bind::{self, Environment, literal_values, with_literals};
+use crate::bind::{self, Environment, literal_value, literal_values, with_literals};
 use crate::optimize::{StatisticsSource, is_of_parameters, value_with_parameters, with_variants};
 
 /// Plans the template of `query`, given the same statement as parsed from its own text. The
@@ -89,4 +91,18 @@ pub fn parameters(
         values.push(value_with_parameters(expr, &values, Some(environment))?);
     }
     Some(values)
+}
+
+/// Like [`parameters`]. Also returns `None` if a value needs the catalog.
+pub fn plain_parameters(
+    plan: &Plan,
+    literals: &Literals,
+    format: impl FnOnce() -> TextFormat,
+) -> Option<Vec<Datum>> {
+    if !plan.variants.derived_parameters.is_empty() || !plan.types.is_empty() {
+        return None;
+    }
+    let format = LazyCell::new(format);
+    let pairs = literals.values.iter().zip(&plan.parameters);
+    pairs.map(|(literal, ty)| literal_value(literal, *ty, &format)).collect()
 }

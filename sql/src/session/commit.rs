@@ -85,6 +85,7 @@ impl Session {
         self.horizon.note_error(&self.engine, &self.state, &error);
         self.running.procedure = None;
         self.running.is_lone_query = false;
+        self.running.lone_plan = None;
         nested_ddl::adopt_temporary(self);
         plpgsql::take_back_cursors(self);
         self.running.commits_apart = false;

@@ -272,13 +272,7 @@ impl Session {
         if let Some(columns) = &prepared.columns {
             sink.columns(columns)?;
         }
-        if is_alone && let Some(count) = self.read_alone(&prepared, sink).await? {
-            self.recorder.note_rows(count);
-            self.recorder.succeed(true, &self.resources.tenant);
-            if self.resources.advisory.is_used() {
-                self.settle_locks().await;
-            }
-            sink.complete(&Tag::select(count))?;
+        if is_alone && self.run_portal_alone(&prepared, sink).await? {
             return Ok(Step::Done);
         }
         self.open_for(unopened);

@@ -173,6 +173,8 @@ struct RunningStatement {
     changes_schema: bool,
     /// It is a whole transaction that Bind has left to Execute.
     is_lone_query: bool,
+    /// The cached plan of a simple query that is a whole transaction.
+    lone_plan: Option<Arc<sql_plan::Plan>>,
     /// It is committing a transaction other than the session's.
     commits_apart: bool,
     /// It is its own transaction despite being in a block. Its failure fails the block.

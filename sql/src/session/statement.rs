@@ -35,6 +35,7 @@ impl Session {
         let step = self.run_attempts(parsed, mode, sink).await;
         self.running.changes_schema = false;
         self.running.procedure = None;
+        self.running.lone_plan = None;
         step
     }
 
@@ -86,6 +87,9 @@ impl Session {
         admission::begin_statement(self, &parsed.statement);
         as_of::find_time(self, parsed).await?;
         self.record_side_effects(&parsed.statement);
+        if self.run_text_alone(parsed, mode, sink).await? {
+            return Ok(Step::Done);
+        }
         if matches!(parsed.statement, Statement::Ddl(_)) {
             super::return_reserves(&self.engine).await;
         }
@@ -473,6 +477,8 @@ impl Session {
         self.spare_lock(&plan, sink);
         let affected = self.statement_context()?.run(&plan, params, sink).await?;
         self.apply_loads(false).await?;
+        let generic = self.running.lone_plan.take();
+        self.remember_lone_query(generic, &plan, params).await?;
         Ok(match query.kind {
             QueryKind::Call => "CALL".into(),
             _ => sql_exec::Tag::of(&plan, affected).to_string(),

@@ -32,17 +32,29 @@ pub(crate) fn literal_values(
     let format =
         LazyCell::new(|| TextFormat::new(catalog.time_zone(), now).with_style(catalog.style()));
     let value = |(literal, ty): (&Literal, &SqlType)| match (literal, *ty) {
-        (Literal::Number(digits), _) => match number(digits) {
-            Ok(Expr::Const(value, _)) => Some(value),
-            _ => None,
-        },
-        (Literal::String(text), SqlType::Unknown | SqlType::Text) => Some(Datum::text(&**text)),
         // The plan looks the name up, but only if a row needs it. See `Plan::object_names`.
         (Literal::String(text), SqlType::RegClass) => {
             let name = Datum::text(&**text);
             constant_cast(name.clone(), *ty, environment.functions, catalog).ok().and(Some(name))
         }
-        // Other names add dependencies to a plan.
+        _ => literal_value(literal, *ty, &format),
+    };
+    query.literals.as_ref()?.values.iter().zip(&plan.parameters).map(value).collect()
+}
+
+/// Like [`literal_values`] for one literal, unless that needs the catalog.
+pub(crate) fn literal_value(
+    literal: &Literal,
+    ty: SqlType,
+    format: &LazyCell<TextFormat, impl FnOnce() -> TextFormat>,
+) -> Option<Datum> {
+    match (literal, ty) {
+        (Literal::Number(digits), _) => match number(digits) {
+            Ok(Expr::Const(value, _)) => Some(value),
+            _ => None,
+        },
+        (Literal::String(text), SqlType::Unknown | SqlType::Text) => Some(Datum::text(&**text)),
+        // Names add dependencies to a plan.
         (_, ty) if ty.holds_names() || ty.is_search_object() => None,
         // A value of a domain would bypass its checks.
         (_, ty) if matches!(ty.uncollated(), SqlType::Domain(_)) => None,
@@ -51,10 +63,9 @@ pub(crate) fn literal_values(
         // An empty query sends a notice.
         (Literal::String(text), SqlType::TsQuery) if text.trim_ascii().is_empty() => None,
         (Literal::String(text), ty) => {
-            Datum::parse_text(ty.base(), text, &format).ok()?.apply_modifier(ty, false).ok()
+            Datum::parse_text(ty.base(), text, format).ok()?.apply_modifier(ty, false).ok()
         }
-    };
-    query.literals.as_ref()?.values.iter().zip(&plan.parameters).map(value).collect()
+    }
 }
 
 /// Copies a plan with the query's literals in place of its parameters, and folds the calls and

@@ -125,7 +125,7 @@ pub(crate) use implication::{implies, refutes, with_implicit_casts};
 pub use inline::statements_of;
 pub(crate) use leakproof::{hides_values, is_leakproof};
 pub use literals::literal_type;
-pub(crate) use literals::{literal_values, with_literals};
+pub(crate) use literals::{literal_value, literal_values, with_literals};
 pub use lock::{first_lock, shown as lock_clause};
 pub use policy::condition_as_view;
 pub(crate) use qualify::spelled_out;

@@ -69,7 +69,8 @@ impl Session {
         let count = self.statement_context()?.run(&plan, params, sink).await?;
         self.apply_loads(false).await?;
         if is_lone_query && !plan.writes {
-            self.remember_lone_query((prepared, query), &plan, params).await?;
+            let generic = prepared.plan(query, self.settings.present());
+            self.remember_lone_query(generic, &plan, params).await?;
         }
         if let Some(portal) = self.portals.get_mut(name) {
             portal.broken = false;

@@ -1,4 +1,4 @@
-//! A prepared query that is a whole transaction runs without leases, until anything changes.
+//! A repeated query that is a whole transaction runs without leases, until anything changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use sql::session::{Session, SqlEngine, TxnStatus};
 use txn_testing::{FaultTrigger, LocalCluster, SendFault};
 
 use super::execute;
-use crate::{engine, ok, outcome, pause, rows, session};
+use crate::{engine, ok, outcome, pause, rows, run, session};
 
 const TABLES: &str = "create role reader; create role keeper; create role team;
     create table t (id int primary key, n int); insert into t values (1, 10);
@@ -33,6 +33,19 @@ async fn warm_up(client: &mut Session, query: &str) {
     for _ in 0..4 {
         pause(10).await;
         assert_eq!(execute(client, "q", 1).await[1], "SELECT 1", "{query}");
+    }
+}
+
+/// Returns the output of a simple query, or its SQLSTATE.
+async fn send_text(client: &mut Session, text: &str) -> Vec<String> {
+    run(client, text).await.unwrap_or_else(|error| vec![error.state.as_str().to_owned()])
+}
+
+/// Like [`warm_up`], for a simple query. Several sightings of a text make it a template.
+async fn repeat_text(client: &mut Session, text: &str) {
+    for _ in 0..8 {
+        pause(10).await;
+        assert_eq!(send_text(client, text).await[1], "SELECT 1", "{text}");
     }
 }
 
@@ -67,7 +80,10 @@ async fn a_change_on_another_node_reaches_a_lone_query() {
         let client = &mut session(&here);
         ok(client, &format!("set role {role}")).await;
         warm_up(client, query).await;
+        let text = query.replace("$1", "1");
+        repeat_text(client, &text).await;
         ok(&mut other, change).await;
+        assert_eq!(send_text(client, &text).await[0], expected, "{change}");
         assert_eq!(execute(client, "q", 1).await[0], expected, "{change}");
     }
 }
@@ -96,6 +112,47 @@ async fn a_read_that_a_change_overtakes_runs_again() {
         assert_eq!(outcome(&mut other, REPLACE, 2_000).await, "00000");
     });
     assert_eq!(read, ["11", "SELECT 1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_simple_query_is_lone_only_as_a_whole_transaction() {
+    const TEXT: &str = "select n from t where id = 1";
+    for (text, is_lone) in [
+        (TEXT, true),
+        ("select n from t where id = 1; select 1", false),
+        ("select n from t where id = 1 for share", false),
+    ] {
+        let (cluster, here, mut other) = two_nodes().await;
+        let client = &mut session(&here);
+        repeat_text(client, TEXT).await;
+        repeat_text(client, text).await;
+        delay_read(&cluster, 3_000);
+        let (read, waits) = futures::join!(send_text(client, text), async {
+            pause(1).await;
+            let began = tokio::time::Instant::now();
+            ok(&mut other, REPLACE).await;
+            began.elapsed() > Duration::from_secs(2)
+        });
+        // Only a transaction holds a lease for which the change waits.
+        assert_eq!((&*read[0], waits), (if is_lone { "11" } else { "10" }, !is_lone), "{text}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_literals_of_a_lone_query_follow_the_session() {
+    let (_cluster, here, mut other) = two_nodes().await;
+    let schema = "create table e (at timestamptz primary key, n int);
+        insert into e values ('2024-01-02 00:00Z', 1), ('2024-01-01 15:00Z', 2), ('2024-02-01 00:00Z', 3)";
+    ok(&mut other, schema).await;
+    let client = &mut session(&here);
+    let at = |text: &str| format!("select n from e where at = '{text}'");
+    repeat_text(client, &at("2024-01-02")).await;
+    assert_eq!(send_text(client, &at("2024-02-01")).await[0], "3");
+    assert_eq!(send_text(client, &at("2024-02-30")).await, ["22008"]);
+    ok(client, "set timezone = 'Asia/Tokyo'").await;
+    assert_eq!(send_text(client, &at("2024-01-02")).await[0], "2");
+    ok(client, "set role reader").await;
+    assert_eq!(send_text(client, &at("2024-01-02")).await, ["42501"]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,10 +8,10 @@ use sql_plan::{Plan, PlanOptions};
 use sql_planner::bind::{Environment, literal_type};
 use sql_planner::template;
 use sql_values::error::{SqlError, SqlResult};
-use sql_values::types::{Datum, Held, SqlType};
+use sql_values::types::{Datum, Held, SqlType, TextFormat};
 
 use super::descriptors;
-use crate::context::StatementContext;
+use crate::context::{SessionContext, StatementContext};
 use crate::plan_cache::{PlanKey, Shape};
 
 /// A template without a shared plan is tried at doubling intervals of up to this many statements.
@@ -23,14 +23,24 @@ pub(in crate::context) fn key(
     parameters: &[SqlType],
     shape: Shape,
 ) -> PlanKey {
-    let present = cx.session.settings.present();
+    PlanKey { arguments: cx.arguments.clone(), ..client_key(&cx.session, text, parameters, shape) }
+}
+
+/// Returns the key of a statement outside any function.
+fn client_key(
+    session: &SessionContext<'_>,
+    text: &str,
+    parameters: &[SqlType],
+    shape: Shape,
+) -> PlanKey {
+    let present = session.settings.present();
     // The binder checks `xml` literals. No statement's own text contains a NUL.
     let mut text = [text, if present.style.xml_documents { "\0document" } else { "" }].concat();
     if let stamp @ 1.. = present.planning.stamp() {
         text += &format!("\0options {stamp}");
     }
     PlanKey {
-        database: cx.session.engine.database,
+        database: session.engine.database,
         text,
         is_bound: false,
         search_path: present.search_path.clone(),
@@ -39,7 +49,7 @@ pub(in crate::context) fn key(
         version: present.version,
         shape,
         parameters: parameters.to_vec(),
-        arguments: cx.arguments.clone(),
+        arguments: None,
     }
 }
 
@@ -73,8 +83,8 @@ pub(super) fn owning<T>(
     })
 }
 
-fn for_role(cx: &StatementContext<'_>, key: &PlanKey) -> PlanKey {
-    let role = cx.session.identity.name(cx.session.settings.present()).to_owned();
+fn for_role(session: &SessionContext<'_>, key: &PlanKey) -> PlanKey {
+    let role = session.identity.name(session.settings.present()).to_owned();
     PlanKey { shape: Shape::ForRole(role, Box::new(key.shape.clone())), ..key.clone() }
 }
 
@@ -82,9 +92,41 @@ fn for_role(cx: &StatementContext<'_>, key: &PlanKey) -> PlanKey {
 /// so that roles with different policies do not evict each other's plans.
 pub(in crate::context) fn keep(cx: &StatementContext<'_>, key: PlanKey, plan: Arc<Plan>) {
     if !plan.row_security.is_empty() {
-        cx.session.engine.keep(for_role(cx, &key), plan.clone());
+        cx.session.engine.keep(for_role(&cx.session, &key), plan.clone());
     }
     cx.session.engine.keep(key, plan);
+}
+
+fn unchecked(session: &SessionContext<'_>, key: &PlanKey) -> Option<Arc<Plan>> {
+    let plan = session.engine.cached(key)?;
+    match plan.row_security.is_empty() {
+        true => Some(plan),
+        false => session.engine.cached(&for_role(session, key)).or(Some(plan)),
+    }
+}
+
+impl SessionContext<'_> {
+    /// Returns the cached plan of a client's query that begins a transaction, and the parameters that its
+    /// literals give. The plan may be outdated, and the role may have no right to run it.
+    pub fn unchecked_plan(
+        &self,
+        (query, text): (&Query, &str),
+        types: &[SqlType],
+    ) -> Option<(Arc<Plan>, Vec<Datum>)> {
+        let present = self.settings.present();
+        let Some(literals) = &query.literals else {
+            let mut key = client_key(self, text, types, Shape::Plain);
+            key.describe(&query.source_map, present);
+            return Some((unchecked(self, &key)?, Vec::new()));
+        };
+        let types = literal_types(literals).ok()?;
+        let key = client_key(self, &literals.template, &types, Shape::Template(true));
+        let plan = unchecked(self, &key)?;
+        let format =
+            || TextFormat::new(&present.time_zone, self.statement_time).with_style(present.style);
+        let params = template::plain_parameters(&plan, literals, format)?;
+        Some((plan, params))
+    }
 }
 
 /// Returns the cached plan if it is valid for this transaction and role.
@@ -92,18 +134,19 @@ pub(in crate::context) async fn find(
     cx: &mut StatementContext<'_>,
     key: &PlanKey,
 ) -> SqlResult<Option<Arc<Plan>>> {
-    let Some(mut plan) = cx.session.engine.cached(key) else { return Ok(None) };
-    if !plan.row_security.is_empty() {
-        plan = cx.session.engine.cached(&for_role(cx, key)).unwrap_or(plan);
-    }
+    let Some(plan) = unchecked(&cx.session, key) else { return Ok(None) };
     let has_other_types =
         plan.parameters.iter().zip(&key.parameters).any(|(old, new)| old.is_other_version_of(*new));
     let is_valid = !has_other_types && cx.may_reuse(&plan).await?;
     Ok(is_valid.then_some(plan))
 }
 
+fn literal_types(literals: &Literals) -> SqlResult<Vec<SqlType>> {
+    literals.values.iter().map(literal_type).collect()
+}
+
 fn template_key(cx: &StatementContext<'_>, literals: &Literals) -> SqlResult<PlanKey> {
-    let types = literals.values.iter().map(literal_type).collect::<SqlResult<Vec<_>>>()?;
+    let types = literal_types(literals)?;
     Ok(key(cx, &literals.template, &types, Shape::Template(tolerates_stale_entries(cx))))
 }
 
