@@ -168,8 +168,9 @@ impl Session {
         self.recorder.round_trips()
     }
 
-    /// Plans a query in a transaction of its own, which leaves no trace in the session. Gives up on any
-    /// error and on any wait: the query then runs here, and loads what the next one needs.
+    /// Finds a query's keys from its cached plan. If that does not suffice, plans it in a transaction of its
+    /// own, which leaves no trace in the session. Gives up on any error and on any wait: the query then runs
+    /// here, and loads what the next one needs.
     fn locate(
         &mut self,
         statement: u64,
@@ -181,51 +182,71 @@ impl Session {
         if parsed.as_of.is_some() || self.lacks_schema_of_user() {
             return None;
         }
+        let tenant = self.guesses.before(statement, self.resources.tenant.get());
+        if let Some((plan, literals)) =
+            session_context!(self).unchecked_plan((query, &parsed.text), types)
+            // Only a transaction keeps the users' types that decoding a value may need.
+            && plan.types.is_empty()
+            && let Some(params) = self.parameters_of(query, (&plan, literals), values)
+            && let found @ Some(_) =
+                Destination::of_unchecked_run(&self.engine, &plan, &params, &tenant)
+        {
+            return found;
+        }
         let block = std::mem::take(&mut self.state);
         let payer = self.payer();
         let found = {
             let planned = std::pin::pin!(async {
-                Ok(self.plan_keys(statement, (query, &parsed.text), types, values).await)
+                Ok(self.plan_keys(&tenant, (query, &parsed.text), types, values).await)
             });
             payer.charge(planned).now_or_never().and_then(Result::ok).flatten()
         };
-        self.state = block;
+        if let State::Open(open) = std::mem::replace(&mut self.state, block) {
+            self.spare.keep(open);
+        }
         drop(self.resources.advisory.notices());
         found
     }
 
+    /// Returns the parameters of a run: the values of a template's literals, or else the client's `values`.
+    fn parameters_of(
+        &self,
+        query: &Query,
+        (plan, literals): (&Plan, Vec<Datum>),
+        values: &[Value],
+    ) -> Option<Vec<Datum>> {
+        let (format, encoding) = (self.text_format(), self.encoding());
+        let decode = |(value, ty): (&Value, &SqlType)| {
+            parameters::decode(value, *ty, &format, encoding).ok()
+        };
+        let params = match query.literals {
+            Some(_) => literals,
+            None => values.iter().zip(&plan.parameters).map(decode).collect::<Option<_>>()?,
+        };
+        (params.len() >= plan.parameters.len()).then_some(params)
+    }
+
     async fn plan_keys(
         &mut self,
-        statement: u64,
+        tenant: &[u8],
         (query, text): (&Query, &str),
         types: &[SqlType],
         values: &[Value],
     ) -> Option<Destination> {
         self.begin_statement(None).await.ok()?;
-        let format = self.text_format();
-        let encoding = self.encoding();
         let mut cx = self.statement_context().ok()?;
         cx.defer_leaves();
-        let decode = |(value, ty): (&Value, &SqlType)| {
-            parameters::decode(value, *ty, &format, encoding).ok()
-        };
-        let (mut plan, params) = match &query.literals {
+        let (mut plan, literals) = match &query.literals {
             Some(literals) => cx.plan_template(query, literals).await.ok()?,
-            None => {
-                let plan = cx.plan(query, text, types).await.ok()?;
-                let params = values.iter().zip(&plan.parameters).map(decode);
-                let params = params.collect::<Option<Vec<_>>>()?;
-                (plan, params)
-            }
+            None => (cx.plan(query, text, types).await.ok()?, Vec::new()),
         };
-        if params.len() < plan.parameters.len() {
-            return None;
-        }
+        let params = self.parameters_of(query, (&plan, literals), values)?;
         if needs_values(&plan) {
+            let mut cx = self.statement_context().ok()?;
+            cx.defer_leaves();
             plan = cx.plan_for_values(plan, &params).await.ok()??;
         }
-        let tenant = self.guesses.before(statement, self.resources.tenant.get());
-        Destination::of_run(&mut self.statement_context().ok()?, &plan, &params, &tenant).await
+        Destination::of_run(&mut self.statement_context().ok()?, &plan, &params, tenant).await
     }
 
     /// Returns the node that runs a transaction which begins with `plan`, or why that is the client's.

@@ -54,8 +54,6 @@ async fn every_gateway_finds_the_shards_of_a_database_that_it_has_known_whole() 
             run(client, "SET default_transaction_isolation = 'read committed'").await;
             update_all(client).await;
         }
-        // A smaller table than this threshold is rewritten in place, and keeps its indexes.
-        run(&mut clients[0], "ALTER DATABASE defaultdb SET ingest_threshold = 10").await;
         run(&mut clients[0], "ALTER DATABASE defaultdb DISTRIBUTE BY account").await;
         await_spread(&mut clients[0], SHARD_RANGES, NODES.len()).await;
         sleep(Duration::from_secs(10)).await;

@@ -105,9 +105,9 @@ impl<'a> BoundKeys<'a> {
     }
 
     /// Returns the keys, unless they depend on a stable expression.
-    pub(super) fn known(plan: &Plan, params: &[Datum], tenant: &[u8]) -> Option<Vec<Range<Bytes>>> {
+    pub(super) fn known(plan: &'a Plan, params: &'a [Datum], tenant: &'a [u8]) -> Option<Self> {
         let keys = BoundKeys::of((plan, params, tenant), Vec::new(), Vec::new());
-        keys.stable.is_empty().then_some(keys.spans)
+        keys.stable.is_empty().then_some(keys)
     }
 
     /// Returns the keys, after evaluating the stable expressions.

@@ -17,6 +17,7 @@ use txn::NodeId;
 use txn::db::{Access, Db, Leaseholders, TxnOptions};
 
 use super::bound_keys::{BoundKeys, new_entries};
+use crate::context::footprint::needs_values;
 use crate::context::transaction::OpenTxn;
 use crate::context::{SessionContext, StatementContext};
 use crate::engine::SqlEngine;
@@ -27,21 +28,27 @@ const LARGE_TABLE_ROWS: u64 = 100_000;
 /// A schema change seldom rewrites only the later tables of a longer plan.
 const MAX_LAYOUTS: usize = 8;
 
-/// The tables of a plan, each with the index that held its rows. A rewrite gives the rows another
-/// index, and may move them to other ranges.
+/// The tables of a plan, each with its version and with what decided where its rows lay.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Layouts {
-    #[prost(uint32, repeated, tag = "1")]
-    ids: Vec<u32>,
+    #[prost(uint64, repeated, tag = "1")]
+    numbers: Vec<u64>,
 }
 
 impl Layouts {
+    /// A rewrite gives a large table another index. A small one keeps its index in other shards.
+    fn of_table(table: &TableDescriptor) -> [u64; 3] {
+        let shards = table.shards().map_or(0, |shards| shards.count);
+        let layout = u64::from(table.primary_id().0) << 16 | u64::from(shards);
+        [table.id.0.into(), table.version, layout]
+    }
+
     /// True if this node has leased a later layout of a table.
     pub fn are_outdated(&self, engine: &SqlEngine) -> bool {
-        self.ids.as_chunks().0.iter().any(|&[table, index]| {
-            let leased = engine.leases.peek(engine.database.place(TableId(table)));
-            let table = leased.as_ref().and_then(|it| it.relation());
-            table.is_some_and(|it| it.primary_id().0 > index)
+        self.numbers.as_chunks().0.iter().any(|&[id, version, layout]| {
+            let leased = engine.leases.peek(engine.database.place(TableId(id as u32)));
+            let now = leased.as_ref().and_then(|it| it.relation()).map(|it| Layouts::of_table(it));
+            now.is_some_and(|[_, new_version, new]| new_version > version && new != layout)
         })
     }
 }
@@ -135,8 +142,8 @@ impl Destination {
         let found = Destination::of_spans(spans, writes);
         let found = found.ok_or("the statement uses no table with a home")?;
         let tables = objects().filter_map(|object| object.relation()).filter(|it| it.is_stored());
-        let ids = tables.take(MAX_LAYOUTS).flat_map(|it| [it.id.0, it.primary_id().0]).collect();
-        Ok(Destination { is_one_read, layouts: Layouts { ids }, ..found })
+        let numbers = tables.take(MAX_LAYOUTS).flat_map(|it| Layouts::of_table(it)).collect();
+        Ok(Destination { is_one_read, layouts: Layouts { numbers }, ..found })
     }
 
     fn of_spans(spans: Vec<Range<Bytes>>, writes: bool) -> Option<Destination> {
@@ -167,6 +174,24 @@ impl Destination {
         Some(found)
     }
 
+    /// Like [`Destination::of_run`], for a plan that nobody has checked. Returns `None` if the keys depend on
+    /// more than the values, or if this node does not know that the tables are unchanged.
+    pub fn of_unchecked_run(
+        engine: &SqlEngine,
+        plan: &Plan,
+        params: &[Datum],
+        tenant: &[u8],
+    ) -> Option<Destination> {
+        let is_current = |(id, version): &(TableId, u64)| {
+            engine.leases.peek(engine.database.place(*id)).is_some_and(|it| it.version == *version)
+        };
+        if needs_values(plan) || !plan.tables.iter().all(is_current) {
+            return None;
+        }
+        let keys = BoundKeys::known(plan, params, tenant).filter(|it| it.parent.is_none())?;
+        Destination::of_spans(keys.spans, Destination::is_writer(plan))
+    }
+
     /// True if only [`Destination::beside_parent`] can narrow the keys.
     pub fn needs_parent(&self) -> bool {
         self.parent.is_some()
@@ -193,8 +218,8 @@ impl Destination {
         (plan, params): (&Plan, &[Datum]),
         tenant: &[u8],
     ) -> bool {
-        let found =
-            BoundKeys::known(plan, params, tenant).and_then(|it| Destination::of_spans(it, false));
+        let found = BoundKeys::known(plan, params, tenant)
+            .and_then(|it| Destination::of_spans(it.spans, false));
         found.is_some_and(|found| match found.leaseholders(db) {
             Leaseholders::One(node) => node != own,
             Leaseholders::Several => true,
