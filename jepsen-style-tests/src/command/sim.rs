@@ -37,7 +37,7 @@ pub(crate) struct Sim {
     /// The cluster places its replicas itself, while nodes join, leave and are lost for good.
     #[arg(long)]
     grow: bool,
-    /// Use SQL on a distributed database. Three seeds in four convert it and reverse that under faults.
+    /// Use SQL on a distributed database. Three seeds in four convert it, reverse that and move a tenant under faults.
     #[arg(long, conflicts_with_all = ["through", "mutants", "drills", "recovery", "ingestion", "bulk_load", "schedules", "backup", "single_node", "hot_rows", "replication", "regions"])]
     distribute: bool,
     /// Enable commit wait and check strict serializability.

@@ -42,6 +42,8 @@ pub(super) struct Table {
     /// Its foreign key includes `grp`.
     shares_group: bool,
     pub(super) has_parent: bool,
+    /// `ref` refers to a primary key, so the rows may lie with their parents.
+    may_follow: bool,
     pub(super) has_view: bool,
 }
 
@@ -86,6 +88,10 @@ impl Schema {
     pub(super) fn distribute(&mut self, rng: &SeedRng) {
         let column = *rng.pick(&["grp", "grp", "n", "n", "ref", "u", "id"]);
         self.tune(distribution::by(rng, "defaultdb", column));
+        let followers = self.tables.iter().filter(|table| table.may_follow && rng.percent(50));
+        for name in Vec::from_iter(followers.map(|table| table.name)) {
+            self.tune(format!("ALTER TABLE {name} SET DISTRIBUTION THROUGH (ref)"));
+        }
     }
 
     /// Makes each update draw a sequence value under its row's lock, and count the row's earlier
@@ -174,6 +180,7 @@ impl Schema {
             rules.push(Rule::References(Columns::new(name, &own), Columns::new(parent, key)));
             table.shares_group |= key.contains("grp");
             table.has_parent = true;
+            table.may_follow |= (column, key) == ("ref", "id");
         }
         if rng.percent(25) {
             parts.push("CHECK (n >= 0)".into());

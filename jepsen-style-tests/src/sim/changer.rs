@@ -58,7 +58,8 @@ pub(crate) async fn distribute(cluster: &Rc<Cluster>, seed: u64) -> String {
     statement
 }
 
-/// In three seeds of four, starts a client that reverses and repeats the `statement` of [`distribute`].
+/// In three seeds of four, starts a client that reverses and repeats the `statement` of [`distribute`],
+/// and moves tenants in between.
 pub(crate) fn convert(
     cluster: &Rc<Cluster>,
     seed: u64,
@@ -66,8 +67,10 @@ pub(crate) fn convert(
     times: [Instant; 2],
 ) -> Option<JoinHandle<()>> {
     let rng = SeedRng::stream(seed, "distribution", 1);
-    let changes = vec![distribution::none("defaultdb"), statement];
-    let converting = change_schema(cluster.clone(), rng, changes, (PAUSE, &[]), times);
+    let moves = ["ALTER TENANT 1 ISOLATE", "ALTER TENANT 1 REJOIN"].map(str::to_owned);
+    let changes = [distribution::none("defaultdb"), statement].into_iter().chain(moves).collect();
+    // A fault may have prevented the conversion that a move needs.
+    let converting = change_schema(cluster.clone(), rng, changes, (PAUSE, &["55000"]), times);
     (!seed.is_multiple_of(4)).then(|| spawn_client("schema", converting))
 }
 

@@ -146,6 +146,25 @@ async fn expected(table: &str, turns: i32, change: &str) -> (Vec<String>, usize)
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_isolation_and_its_reversal_keep_concurrent_writes() {
+    for threshold in [0, 40] {
+        let (cluster, there, mut one) = start(PLAIN, threshold).await;
+        ok(&mut session_in_default(&there).await, DISTRIBUTE).await;
+        let mut turns = 0;
+        for (change, isolated) in [("alter tenant 3 isolate", "1"), ("alter tenant 3 rejoin", "0")]
+        {
+            let earlier = turns;
+            turns = under_writes((&cluster, &there), change, turns).await;
+            assert!(turns > earlier + 5, "{change}: {turns}");
+            let count = "select count(*) from meridian_tenants where isolated and bytes > 0";
+            assert_eq!(first(&mut one, count).await, isolated);
+            let (rows, _) = expected(PLAIN, turns, "select").await;
+            assert_eq!(contents(&mut one).await, rows, "{change} {threshold}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_conversion_and_its_reversal_keep_concurrent_writes() {
     let parent = format!("{PLAIN}; create table t_child () inherits (t)");
     let all = [PLAIN, PARTITIONED, &parent];

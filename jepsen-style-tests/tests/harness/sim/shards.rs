@@ -124,6 +124,45 @@ async fn shards_stay_spread_under_the_load_of_one_gateway_and_without_any() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_busy_shards_of_one_node_spread() {
+    in_the_world(async {
+        let (cluster, mut client) = Box::pin(distributed(Growth::of_size(3, true))).await;
+        await_spread(&mut client, 8, 3).await;
+        let read = |tenant: &str| format!("SELECT id FROM tickets WHERE account = {tenant}");
+        for tenant in 1..=40 {
+            query(&mut client, &read(&tenant.to_string())).await;
+        }
+        // The loads of the conversion and of these reads fade meanwhile.
+        sleep(60 * SECOND).await;
+        let together = "SELECT string_agg(tenant, ',') FROM meridian_tenants
+            GROUP BY node ORDER BY count(*) DESC LIMIT 1";
+        let busy = query(&mut client, together).await.remove(0).remove(0);
+        let holders = format!(
+            "SELECT count(DISTINCT node) FROM meridian_tenants WHERE tenant::int IN ({busy})"
+        );
+        sleep(30 * SECOND).await;
+        assert_eq!(query(&mut client, &holders).await, [["1"]], "idle shards stay");
+        // No gateway dominates, so only the balance can move a lease.
+        let mut gateways = Vec::new();
+        for id in 1..=3 {
+            gateways.push(WireClient::open(&cluster, NodeId(id)).await.unwrap());
+        }
+        let start = Instant::now();
+        while query(&mut client, &holders).await == [["1"]] {
+            assert!(start.elapsed() < 60 * SECOND, "the tenants {busy} still share a node");
+            for tenant in busy.split(',') {
+                for gateway in &mut gateways {
+                    query(gateway, &read(tenant)).await;
+                    sleep(SECOND / 200).await;
+                }
+            }
+        }
+        stop(cluster).await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn shards_leave_a_full_disk_and_return_when_it_has_room() {
     in_the_world(async {
         let (cluster, mut client) = Box::pin(distributed(Growth::of_size(4, true))).await;
