@@ -11,8 +11,8 @@ use super::{CHART, PAGE, README, page};
 use crate::external::process::Result;
 
 const METHOD: &str = "Higher is better, and below 1 Meridian is behind. A figure is the median of five \
-alternating runs of ten seconds,\nand its spread is the lowest and the highest. Three nodes stand beside \
-PostgreSQL with two standbys, one of\nthem synchronous. `web` mixes an application's reads and writes; \
+alternating runs of ten seconds,\nand its spread is the lowest and the highest. Three nodes, with clients on all, stand beside \
+PostgreSQL\nwith two standbys, one of them synchronous. `web` mixes an application's reads and writes; \
 \"split\" divides its tables and indexes among the nodes.";
 /// The tables whose sentences the README repeats, and how those begin.
 const SENTENCES: [(&str, &str); 2] = [("starting", "A new store"), ("failover", "Writes resume")];
