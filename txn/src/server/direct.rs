@@ -40,9 +40,9 @@ use super::view::{Leased, View};
 use super::wait::alone;
 use super::{ServerState, command, provisional, scan_load};
 use crate::api::{
-    Commit, Committed, ContendedLock, Draw, Drawn, Get, Leaseholder, LockMode, LockOn,
-    LockStrength, MustWait, ReadBy, ReadFor, ReadSeries, RequestKind, Scan, Scanned, Span, TxnMeta,
-    Unlock, Values,
+    Commit, Committed, ContendedLock, Draw, Drawn, Get, Leaseholder, LockMode, LockNumbers, LockOn,
+    LockStrength, MustWait, ReadBy, ReadFor, ReadSeries, RequestKind, Resolve, Response, Scan,
+    Scanned, Span, TxnMeta, Unlock, Values,
 };
 use crate::concurrency::{LatchGuard, LatchSpan, LeaseEpoch, Newest, Passes};
 use crate::mvcc::{Order, Outcome, Reader};
@@ -275,14 +275,17 @@ impl Leaseholder for ServerState {
 
     fn unlock(&self, txn: &TxnMeta, key: &Bytes, why: Unlock) -> Result<(), MustWait> {
         require(!self.is_served_elsewhere(key, None))?;
-        let _latched = self.try_write_latch(txn, std::slice::from_ref(key))?;
+        let (_latch, eval) = self.try_write_latch(txn, std::slice::from_ref(key))?;
         // A drain stores locks without telling their owners.
         require(!self.locks.is_replicated(key, &txn.id) && !self.locks.may_be_spilled(key))?;
         // A lock request that is still on its way must find itself undone.
         match why {
             Unlock::Unused => {}
             Unlock::Ended => self.ended.add(&txn.id),
-            Unlock::RolledBack(numbers) => self.ended.add_numbers(&txn.id, numbers),
+            Unlock::RolledBack(numbers) => {
+                self.ended.add_numbers(&txn.id, numbers);
+                self.report_rollback(&eval, txn, key, numbers);
+            }
         }
         match why {
             Unlock::Unused | Unlock::Ended => self.locks.release(key, &txn.id),
@@ -423,6 +426,22 @@ impl ServerState {
             key: Bytes::copy_from_slice(key),
             value: value.map(Bytes::copy_from_slice),
         });
+    }
+
+    /// Tells the simulator that a running transaction gives up a lock.
+    fn report_rollback(&self, eval: &Leased, txn: &TxnMeta, key: &Bytes, numbers: LockNumbers) {
+        let Some(server) = self.env.tasks.observer().and_then(|_| self.own.upgrade()) else {
+            return;
+        };
+        let resolve = Resolve {
+            txn_id: txn.id.clone(),
+            keys: vec![key.clone()],
+            rolled_back: Some(numbers),
+            ..Resolve::default()
+        };
+        let request = alone(None, RequestKind::Resolve(Box::new(resolve)));
+        let times = (self.env.clock.now(), Timestamp::ZERO);
+        server.report_evaluation(eval, &request, times, Ok(&[Response::default()]));
     }
 
     /// Lets the simulator check the equivalent batch.

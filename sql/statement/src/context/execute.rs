@@ -11,7 +11,6 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use sql_catalog::CatalogPreload;
-use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::roles::Authority;
 use sql_exec::bulk::Load;
@@ -19,7 +18,7 @@ use sql_exec::changes::ChangeLog;
 use sql_exec::sink::ResultSink;
 use sql_exec::{self as exec, Authorized, ExecContext, Execution};
 use sql_plan::{Node, Plan, node};
-use sql_rows::{Row, row};
+use sql_rows::Row;
 use sql_settings::view::StatementCatalog;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::shares::{Tenant, UNLIMITED};
@@ -39,7 +38,7 @@ use super::routines::StatementRoutines;
 use super::sequences::StatementSequences;
 use super::session_view::{SessionView, next_time};
 use super::snapshots::{self, SnapshotSource};
-use super::{RunMode, RunResult, StatementContext, loads, system_tables};
+use super::{RunMode, RunResult, SessionContext, StatementContext, loads, system_tables};
 use crate::sinks::{Named, append_current_names};
 
 impl StatementContext<'_> {
@@ -287,7 +286,7 @@ impl StatementContext<'_> {
         let mut changes = ChangeLog::new(&memory);
         changes.continue_events(outer.constraints.begun());
         changes.set_replica(session.settings.is_replica());
-        if plan.writes && lock_ahead::pays(txn) && may_insert_remotely(engine.database, txn, plan) {
+        if plan.writes && lock_ahead::pays(txn) && may_insert_remotely(session, txn, plan) {
             changes.parents = Some(super::constraints::parents::of(
                 engine,
                 |key| outer.constraints.is_deferred(key.oid, key.deferral),
@@ -471,10 +470,10 @@ impl StatementContext<'_> {
 }
 
 /// True if a plan inserts rows, and another node may have a lease in their database.
-fn may_insert_remotely(database: DatabaseId, txn: &TxnHandle, plan: &Plan) -> bool {
+fn may_insert_remotely(session: &SessionContext, txn: &TxnHandle, plan: &Plan) -> bool {
     let is_insert = |node: &Node| matches!(node, Node::Insert(_));
     plan.ctes.iter().chain([&plan.root]).any(|root| root.contains(&is_insert))
-        && txn.gateway().may_be_remote(&row::prefix_span(&row::database_prefix(database)))
+        && txn.gateway().may_be_remote(&session.resources.database_span)
 }
 
 /// See [`ExecContext::may_lock_conflicts`].

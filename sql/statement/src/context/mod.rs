@@ -36,8 +36,10 @@ pub mod transaction_id;
 pub(crate) mod triggers;
 pub mod user_schemas;
 
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
+use bytes::Bytes;
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::function::Generator;
@@ -51,7 +53,7 @@ use sql_exec::sink::ResultSink;
 use sql_exec::store::Encoder;
 use sql_planner::bind::Arguments;
 use sql_rows::Row;
-use sql_rows::row::EntryBuffer;
+use sql_rows::row::{self, EntryBuffer};
 use sql_settings::settings::{ParsedSettings, Settings};
 use sql_settings::view::{Identity, StatementCatalog};
 use sql_values::error::SqlError;
@@ -117,6 +119,8 @@ pub struct SessionResources {
     pub user_schemas: user_schemas::UserSchemas,
     /// The tenant of the row that the session has used last.
     pub tenant: LastTenant,
+    /// The keys of the session's database.
+    database_span: Range<Bytes>,
     /// The space in which statements encode their writes.
     entries: Mutex<EntryBuffer>,
     /// The checks that plans have passed.
@@ -149,6 +153,7 @@ impl SessionResources {
             row_aliases: Default::default(),
             user_schemas: Default::default(),
             tenant: LastTenant::of_session(),
+            database_span: row::prefix_span(&row::database_prefix(database)),
             entries: Mutex::default(),
             checks: privileges::epoch::PassedChecks::default(),
             functions: Functions::new(memory),

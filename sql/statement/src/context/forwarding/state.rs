@@ -300,6 +300,7 @@ impl SessionResources {
             transaction_id: _,
             // Each node has its own caches.
             user_schemas: _,
+            database_span: _,
             entries: _,
             checks: _,
             functions: _,
