@@ -9,7 +9,8 @@
 //!   It never has uncommitted ones.
 //! - NODE-SNAPSHOT-2. The `as_of` of a version that a catalog query uses is at or above each change
 //!   of the catalog that was acknowledged before its refresh began, on any node. This relies on
-//!   messages advancing clocks (INBOUND-1), because a feed has no uncertainty interval.
+//!   messages advancing clocks (INBOUND-1), because a feed has no uncertainty interval. A change that
+//!   commits ahead of the clocks waits for them (`TxnCatalog::clock_wait`).
 //! - NODE-SNAPSHOT-3. A refresh runs in the background, and a statement waits only briefly for it.
 //!   Every statement also works without a version, with more reads.
 //! - NODE-SNAPSHOT-4. A node's snapshots exceed their share of memory only while catalog queries use

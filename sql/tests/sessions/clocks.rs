@@ -376,3 +376,20 @@ async fn a_catalog_query_sees_a_table_whose_commit_is_ahead_of_the_leaseholders_
     let reads = answers.reads.lock().unwrap();
     assert_eq!(reads.iter().position(|ts| commit <= *ts), Some(2), "{reads:?}");
 }
+
+/// NODE-SNAPSHOT-2. The fast node's messages advance no clock here, but its read pushes the commit.
+#[tokio::test(start_paused = true)]
+async fn a_catalog_query_sees_a_table_whose_commit_is_ahead_of_every_clock() {
+    let cluster = LocalCluster::new();
+    let on_node =
+        |id, millis| session(&engine_in(&cluster, env_with_offset(&cluster, NodeId(id), millis)));
+    let (mut reader, mut writer, mut fast) = (on_node(2, 0), on_node(3, 0), on_node(4, 400));
+    let query = "select count(*) from pg_class where relname like 'made%'";
+    ok(&mut writer, "create table made_first ()").await;
+    pause(2_000).await;
+    assert_eq!(ok(&mut reader, query).await[0], "1");
+    ok(&mut writer, "begin; create table made_ahead ()").await;
+    assert_eq!(ok(&mut fast, query).await[0], "1");
+    ok(&mut writer, "commit").await;
+    assert_eq!(ok(&mut reader, query).await[0], "2");
+}

@@ -179,6 +179,7 @@ impl TxnCatalog {
     /// Makes the next browse read the comments again, after the transaction has written one.
     pub fn forget_comments(&mut self) {
         self.overlay.has_stale_comments = true;
+        self.overlay.has_comments = true;
     }
 
     /// Decodes a stored descriptor, unless the node has done so.

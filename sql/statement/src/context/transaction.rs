@@ -593,6 +593,9 @@ impl OpenTxn {
         if let (Ok(_), Some(notice)) = (&result, self.catalog.schema_notice()) {
             notice.await;
         }
+        if let Some(wait) = result.as_ref().ok().and_then(|ts| self.catalog.clock_wait(*ts)) {
+            wait.await;
+        }
         self.committing = false;
         if result != Err(TxnError::Ambiguous) {
             self.catalog.commit_settled(result.as_ref().ok().copied());
