@@ -2,8 +2,8 @@
 //!
 //! - INBOUND-1. Every message carries a timestamp from the sender's hybrid logical clock, taken
 //!   after the message was built. [`ClockGate`] advances the local clock past it before delivery.
-//!   This reduces read uncertainty. Transactions do not need it for correctness, so the simulator
-//!   also runs without it. Catalog queries do (NODE-SNAPSHOT-2).
+//!   This reduces read uncertainty. Nothing needs it for correctness, so the simulator also runs
+//!   without it.
 //! - INBOUND-2. A message from a clock beyond the maximum offset is rejected and counted.
 //! - INBOUND-3. Messages are delivered only while an [`Inbound`] is registered.
 //! - INBOUND-4. Every message carries a [`ClockReading`] to measure the offset between the two

@@ -41,7 +41,7 @@ use kv::keys::successor;
 
 use self::backlog::{Backlog, Sorter};
 pub use self::history::History;
-use self::reader::{Call, Holders, Reader, found_in};
+use self::reader::{Call, Holders, Reader};
 pub use crate::api::Change;
 use crate::api::Span;
 use crate::coordinator::TxnError;
@@ -147,6 +147,15 @@ impl Feed {
     /// Returns the timestamp up to which all changes have been delivered.
     pub fn resolved(&self) -> Timestamp {
         self.resolved
+    }
+
+    /// Returns the highest timestamp of the writes that the reads have left out as too new.
+    ///
+    /// A feed has no uncertainty interval, so an acknowledged commit can lie above the present of its
+    /// node. A read at the present then reports the commit's version or its intent. A read up to
+    /// that intent reports the commit. Leaseholders report only from cluster version 5.
+    pub fn later(&self) -> Timestamp {
+        self.reader.later()
     }
 
     /// Waits for the next changes, or returns only a resolved timestamp after an idle second.
@@ -255,7 +264,8 @@ impl Feed {
         // The full read looks the range up again, waits for intents and fetches further pages.
         let Some(answer) = answer else { return Ok(None) };
         let to = Timestamp::from_raw(answer.response.read_ts);
-        let found = found_in(answer.response, &call.spans)?.filter(|(_, rest)| rest.is_empty());
+        let found =
+            self.reader.found_in(answer.response, &call.spans)?.filter(|(_, rest)| rest.is_empty());
         Ok(found.map(|(changes, _)| (changes, to)))
     }
 
@@ -333,7 +343,7 @@ impl Feed {
                 };
                 is_answered = true;
                 self.holders.insert(call.range.id(), answer.node);
-                match found_in(answer.response, &call.spans)? {
+                match reader.found_in(answer.response, &call.spans)? {
                     Some((changes, rest)) => {
                         sorter.extend(changes);
                         unread.extend(rest);

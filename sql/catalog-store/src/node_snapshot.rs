@@ -7,10 +7,8 @@
 //!
 //! - NODE-SNAPSHOT-1. A [`Version`] has exactly the records that were committed up to its `as_of`.
 //!   It never has uncommitted ones.
-//! - NODE-SNAPSHOT-2. The `as_of` of a version that a catalog query uses is at or above each change
-//!   of the catalog that was acknowledged before its refresh began, on any node. This relies on
-//!   messages advancing clocks (INBOUND-1), because a feed has no uncertainty interval. A change that
-//!   commits ahead of the clocks waits for them (`TxnCatalog::clock_wait`).
+//! - NODE-SNAPSHOT-2. The `as_of` of a version is at or above each change of the catalog that was
+//!   acknowledged before its refresh began, on any node.
 //! - NODE-SNAPSHOT-3. A refresh runs in the background, and a statement waits only briefly for it.
 //!   Every statement also works without a version, with more reads.
 //! - NODE-SNAPSHOT-4. A node's snapshots exceed their share of memory only while catalog queries use
@@ -29,6 +27,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use tokio::sync::Notify;
 use txn::db::{Db, TxnOptions};
 use txn::feed::FeedOptions;
+use txn::version::Gate;
 use txn::{Env, Timestamp};
 
 use crate::nearby;
@@ -44,15 +43,6 @@ const AFTER_EXCESS: Duration = Duration::from_secs(60);
 /// How long after its last catalog query a snapshot may exceed the share (NODE-SNAPSHOT-4).
 const KEEP_EXCESS: Duration = Duration::from_secs(60);
 
-/// What the code that waits for a refresh requires of its result.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Need {
-    /// It may lack a change that was acknowledged a moment ago.
-    Recent,
-    /// It includes every acknowledged change (NODE-SNAPSHOT-2).
-    Certain,
-}
-
 /// A snapshot with its timestamp (NODE-SNAPSHOT-1).
 #[derive(Clone)]
 pub(crate) struct Version {
@@ -60,8 +50,6 @@ pub(crate) struct Version {
     pub(crate) as_of: Timestamp,
     /// When its refresh began.
     began: Timestamp,
-    /// It keeps NODE-SNAPSHOT-2.
-    is_certain: bool,
     /// The timestamps and keys of all changes after `complete_from`.
     recent: Set<(Timestamp, Bytes)>,
     complete_from: Timestamp,
@@ -72,10 +60,6 @@ impl Version {
     pub(crate) fn changed_after(&self, ts: Timestamp) -> Option<BTreeSet<Bytes>> {
         let later = self.recent.range((ts.next(), Bytes::new())..);
         (self.complete_from <= ts).then(|| later.map(|(_, key)| key.clone()).collect())
-    }
-
-    fn suits(&self, need: Need, since: Timestamp) -> bool {
-        since <= self.began && (self.is_certain || need == Need::Recent)
     }
 
     fn remember(&mut self, ts: Timestamp, key: &[u8]) {
@@ -107,21 +91,37 @@ impl Source {
         nearby::regions_of(&self.db, &self.env, self.database).is_some()
     }
 
-    /// Applies the changes up to the present.
-    async fn follow(&self, version: &mut Version) -> SqlResult<()> {
+    /// Applies the changes up to the present, and those that were acknowledged before `began` but lie
+    /// above it (NODE-SNAPSHOT-2). The version has no records above `known`.
+    async fn follow(
+        &self,
+        version: &mut Version,
+        known: Timestamp,
+        began: Timestamp,
+    ) -> SqlResult<()> {
         let records = Records::of(self.database);
-        // A scan may have passed this node's clock.
-        let to = self.env.clock.reach(version.began).await;
+        let clock = &self.env.clock;
         let mut feed =
             self.db.subscribe_spans(records.spans(), version.as_of, FeedOptions::default());
         if self.is_nearby() {
             feed = feed.through_read_leases(nearby::catalog_spans(self.database));
         }
         let mut newest = BTreeMap::new();
-        while feed.resolved() < to {
-            for change in feed.catch_up(to).await.or_sql()?.changes {
-                version.remember(Timestamp::from_raw(change.ts), &change.key);
-                newest.insert(change.key, change.value);
+        // A scan may have passed this node's clock, and only a read reports later writes.
+        let mut wanted = known.next();
+        // The first read reports an acknowledged commit or its intent, the second one the commit, and
+        // the third one includes it. Usually the first reports nothing.
+        for _ in 0..3 {
+            let to = clock.reach(wanted).await;
+            while feed.resolved() < to {
+                for change in feed.catch_up(to).await.or_sql()?.changes {
+                    version.remember(Timestamp::from_raw(change.ts), &change.key);
+                    newest.insert(change.key, change.value);
+                }
+            }
+            wanted = feed.later().min(clock.uncertainty_limit(began));
+            if wanted <= to {
+                break;
             }
         }
         for (key, value) in newest {
@@ -149,7 +149,6 @@ impl Source {
                     snapshot,
                     as_of,
                     began: as_of,
-                    is_certain: true,
                     recent: Set::default(),
                     complete_from: as_of,
                 });
@@ -163,20 +162,18 @@ impl Source {
         earlier: Option<Arc<Version>>,
         room: usize,
         wanted_from: Option<Timestamp>,
-        need: Need,
     ) -> SqlResult<Version> {
         let began = self.env.clock.now();
         let mut next = earlier.as_deref().cloned();
-        next.take_if(|it| it.as_of.saturating_add(MAX_FEED_AGE) < began);
+        let reports_later = self.db.version().is_active(Gate::Calls5);
+        next.take_if(|it| !reports_later || it.as_of.saturating_add(MAX_FEED_AGE) < began);
         if let Some(version) = &mut next
-            && self.follow(version).await.is_err()
+            && self.follow(version, version.as_of, began).await.is_err()
         {
             // Garbage collection may have removed the changes.
             next = None;
         }
         // A scan reads like a transaction, and so misses no acknowledged commit.
-        let needs_third_read = self.db.has_peers() && next.is_some();
-        let mut reads_again = self.db.has_peers() && (next.is_some() || !self.is_nearby());
         let mut version = match next {
             Some(version) => version,
             None => {
@@ -191,22 +188,9 @@ impl Source {
                 && began <= from.saturating_add(MAX_FEED_AGE)
         };
         if let Some(from) = wanted_from.filter(is_missing) {
-            version.as_of = from;
+            let known = std::mem::replace(&mut version.as_of, from);
             version.complete_from = from;
-            reads_again = true;
-        }
-        // A commit can lie ahead of this node's clock. The answers above have moved the clock past
-        // those of the leaseholders, so a second read meets its versions or its intents. A scan
-        // includes it anyway, and a region's cold statements should not wait for more.
-        if reads_again {
-            self.follow(&mut version).await?;
-        }
-        // Another range with a fast clock may have pushed such a commit far above its intents here.
-        // The leaseholder has learned that only now, by resolving them, and so has this node's clock.
-        // Only a third read is sure to include the commit (NODE-SNAPSHOT-2).
-        version.is_certain = !needs_third_read || need == Need::Certain;
-        if needs_third_read && version.is_certain {
-            self.follow(&mut version).await?;
+            self.follow(&mut version, known, began).await?;
         }
         version.began = began;
         check_room(&version.snapshot, room)?;
@@ -232,8 +216,6 @@ struct State {
     queried_until: Duration,
     /// The timestamp of the last catalog query, until a refresh begins.
     wanted_from: Option<Timestamp>,
-    /// A catalog query has found a refresh running, and may wait for the next one.
-    needs_certain: bool,
     /// The pause follows a refresh that had only the share.
     lacked_excess: bool,
     /// A task will drop the snapshot if it still exceeds the share after `queried_until`.
@@ -288,9 +270,9 @@ impl NodeSnapshot {
         from: Timestamp,
         since: Timestamp,
     ) {
-        if !self.latest().is_some_and(|it| it.suits(Need::Certain, since)) {
+        if !self.latest().is_some_and(|it| since <= it.began) {
             self.note_query(source, from);
-            self.begin_refresh(source, Need::Certain);
+            self.begin_refresh(source);
         }
     }
 
@@ -301,16 +283,15 @@ impl NodeSnapshot {
         source: &Source,
         since: Timestamp,
         patience: Duration,
-        need: Need,
     ) -> Option<Arc<Version>> {
-        let recent = || self.latest().filter(|version| version.suits(need, since));
+        let recent = || self.latest().filter(|version| since <= version.began);
         // The refresh that is running may have begun too early, but the next one has not.
         for _ in 0..2 {
             let finished = self.finished.notified();
             if let Some(version) = recent() {
                 return Some(version);
             }
-            let give_up = self.begin_refresh(source, need)? + patience;
+            let give_up = self.begin_refresh(source)? + patience;
             let clock = &source.env.clock;
             let left = give_up.checked_sub(clock.monotonic()).filter(|left| !left.is_zero())?;
             clock.timeout(left, finished).await?;
@@ -320,29 +301,26 @@ impl NodeSnapshot {
 
     /// Begins a refresh unless one is running, and returns when it began. Returns `None` during a
     /// pause.
-    pub(crate) fn begin_refresh(self: &Arc<Self>, source: &Source, need: Need) -> Option<Duration> {
+    pub(crate) fn begin_refresh(self: &Arc<Self>, source: &Source) -> Option<Duration> {
         let now = source.env.clock.monotonic();
         let mut state = self.state();
-        state.needs_certain |= need == Need::Certain;
         if state.running_since.is_some() || now < state.paused_until {
             return state.running_since;
         }
         state.running_since = Some(now);
-        let need = if std::mem::take(&mut state.needs_certain) { Need::Certain } else { need };
         drop(state);
-        let task = self.clone().refresh(source.clone(), need);
+        let task = self.clone().refresh(source.clone());
         source.env.tasks.spawn("catalog refresh", Box::pin(task));
         Some(now)
     }
 
-    async fn refresh(self: Arc<Self>, source: Source, need: Need) {
+    async fn refresh(self: Arc<Self>, source: Source) {
         let own = self.state().bytes();
         let others = self.node_bytes.load(Ordering::Relaxed).saturating_sub(own);
         let is_queried = source.env.clock.monotonic() < self.state().queried_until;
         let limit = source.share + if is_queried { source.excess } else { 0 };
         let wanted_from = self.state().wanted_from.take();
-        let read =
-            source.read(self.latest(), limit.saturating_sub(others), wanted_from, need).await;
+        let read = source.read(self.latest(), limit.saturating_sub(others), wanted_from).await;
         let now = source.env.clock.monotonic();
         let mut state = self.state();
         let replaced = match read {

@@ -1,23 +1,17 @@
 //! Tests a gateway whose clock stays behind the timestamps that it reads and commits at.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::{BoxFuture, LocalBoxFuture};
-use kv::api::{Routing, SendError};
-use kv::clock::{Clock, TimeSource, Timestamp};
+use kv::clock::{Clock, TimeSource};
 use kv::ids::NodeId;
-use kv::range::descriptor::RangeDescriptor;
-use kv::rpc::RangeStatus;
 use sql::session::{Session, SqlEngine};
 use txn::Env;
-use txn::api::{BatchProtocol, BatchRequest, BatchResponse, RequestKind};
-use txn::db::{Config, Db};
 use txn_testing::{FaultTrigger, LocalCluster, MAX_OFFSET, SendFault};
 
 use super::jobs::youngest;
-use super::{code_of, engine, engine_in, engine_over, ok, pause, run, session, state};
+use super::{code_of, engine, engine_in, ok, pause, run, session, state};
 
 /// Differs from another clock by some milliseconds.
 struct Offset(Clock, i64);
@@ -301,80 +295,27 @@ async fn a_lock_waiter_sees_commits_made_during_its_wait() {
     assert_eq!(rows_where(&mut behind, "b = -1").await, 1);
 }
 
-type Sent<T> = BoxFuture<'static, Result<T, SendError>>;
-
-/// Advances a gateway's clock as the answers to its feeds would in production (INBOUND-1).
-struct FeedAnswers {
-    cluster: Arc<LocalCluster>,
-    gateway: Clock,
-    /// The timestamps of an intent and of its commit. The leaseholder learns the second only once a
-    /// read has met the first.
-    unresolved: Mutex<Option<(Timestamp, Timestamp)>>,
-    /// The timestamps of the feeds' reads since then.
-    reads: Mutex<Vec<Timestamp>>,
-}
-
-impl Routing<BatchProtocol> for FeedAnswers {
-    fn lookup(&self, key: Bytes, deadline: Duration) -> Sent<RangeDescriptor> {
-        Routing::lookup(&*self.cluster, key, deadline)
-    }
-
-    fn send(
-        &self,
-        range: RangeDescriptor,
-        batch: Arc<BatchRequest>,
-        repeatable: bool,
-        deadline: Duration,
-    ) -> Sent<(BatchResponse, NodeId)> {
-        if let Some((intent, commit)) = *self.unresolved.lock().expect("lock poisoned")
-            && matches!(batch.requests[0].kind, Some(RequestKind::Changes(_)))
-        {
-            let read_ts =
-                Timestamp::from_raw(batch.txn.as_ref().expect("a feed has a transaction").read_ts);
-            self.reads.lock().expect("lock poisoned").push(read_ts);
-            let known = if intent <= read_ts { commit } else { intent };
-            self.gateway.update(known).expect("within the maximum offset");
-        }
-        Routing::send(&*self.cluster, range, batch, repeatable, deadline)
-    }
-
-    fn split(&self, key: Bytes) -> Sent<()> {
-        Routing::split(&*self.cluster, key)
-    }
-
-    fn status(&self, key: Bytes) -> Sent<RangeStatus> {
-        Routing::status(&*self.cluster, key)
-    }
-}
-
-/// NODE-SNAPSHOT-2.
+/// NODE-SNAPSHOT-2. No message advances a clock here.
 #[tokio::test(start_paused = true)]
-async fn a_catalog_query_sees_a_table_whose_commit_is_ahead_of_the_leaseholders_clock() {
+async fn a_catalog_query_sees_the_changes_of_a_node_whose_clock_is_ahead() {
     let cluster = LocalCluster::new();
-    let fast = env_with_offset(&cluster, NodeId(3), 90);
-    let slow = env_with_offset(&cluster, NodeId(2), -400);
-    let answers = Arc::new(FeedAnswers {
-        cluster: cluster.clone(),
-        gateway: slow.clock.clone(),
-        unresolved: Mutex::default(),
-        reads: Mutex::default(),
-    });
-    let db = Db::new(slow.clone(), answers.clone(), Config::default());
-    db.detect_single_node(|| false);
-    let mut reader = session(&engine_over(db, &slow));
-    let mut writer = session(&engine_in(&cluster, fast.clone()));
-    let query = "select count(*) from pg_class where relname like 'made%'";
-    ok(&mut writer, "create table made_first ()").await;
+    let mut reader = behind(&cluster);
+    let mut writer = session(&engine_in(&cluster, env_with_offset(&cluster, NodeId(3), 90)));
+    let query =
+        "select string_agg(relname || coalesce(obj_description(oid), ''), ',' order by relname)
+                 from pg_class where relname like 'made%'";
+    ok(&mut writer, "create table made_a ()").await;
     pause(2_000).await;
-    assert_eq!(ok(&mut reader, query).await[0], "1");
-    pause(2_000).await;
-    ok(&mut writer, "create table made_ahead ()").await;
-    let commit = fast.clock.now();
-    *answers.unresolved.lock().unwrap() = Some((cluster.env.clock.now(), commit));
-    assert_eq!(ok(&mut reader, query).await[0], "2");
-    // Two reads would have missed the table.
-    let reads = answers.reads.lock().unwrap();
-    assert_eq!(reads.iter().position(|ts| commit <= *ts), Some(2), "{reads:?}");
+    assert_eq!(ok(&mut reader, query).await[0], "made_a");
+    for (change, expected) in [
+        ("create table made_b ()", "made_a,made_b"),
+        ("comment on table made_a is '!'", "made_a!,made_b"),
+        ("drop table made_b", "made_a!"),
+    ] {
+        pause(2_000).await;
+        ok(&mut writer, change).await;
+        assert_eq!(ok(&mut reader, query).await[0], expected, "{change}");
+    }
 }
 
 /// NODE-SNAPSHOT-2. The fast node's messages advance no clock here, but its read pushes the commit.

@@ -84,6 +84,9 @@ pub struct Response {
     /// For `Changes`: the changes, ordered by key and then timestamp.
     #[prost(message, repeated, tag = "12")]
     pub changes: Vec<Change>,
+    /// For `Changes`: the highest timestamp of the writes that the read has left out as too new, or zero.
+    #[prost(fixed64, tag = "22")]
+    pub later_ts: u64,
     /// For `QueryWrites`: a write is missing. For `BreakWait`: the wait does not exist.
     #[prost(bool, tag = "13")]
     pub is_missing: bool,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -49,12 +50,15 @@ pub(super) struct Reader {
     pub(super) with_old_values: bool,
     /// See [`super::Feed::through_read_leases`].
     pub(super) leased_spans: Vec<Span>,
+    /// The highest [`crate::api::Response::later_ts`] that any clone has received.
+    later: Arc<AtomicU64>,
 }
 
 impl Reader {
     pub(super) fn new(sender: Sender, of_past: bool) -> Self {
         let id = new_id(&sender.env);
-        Reader { id, sender, of_past, with_old_values: false, leased_spans: Vec::new() }
+        let later = Arc::default();
+        Reader { id, sender, of_past, with_old_values: false, leased_spans: Vec::new(), later }
     }
 
     /// Returns whether one request may cover a node's ranges. Any replica serves a lagging feed, and
@@ -132,7 +136,9 @@ impl Reader {
         let mut changes = Vec::new();
         // Several ranges answer if this one has just split.
         for (spans, answer) in answers.map_err(TxnError::from_send)? {
-            let Some((found, unread)) = found_in(answer.response, &spans)? else { return Ok(None) };
+            let Some((found, unread)) = self.found_in(answer.response, &spans)? else {
+                return Ok(None);
+            };
             changes.extend(found);
             resume = unread.into_iter().map(|span| span.start).fold(resume, Bytes::min);
         }
@@ -170,33 +176,43 @@ impl Reader {
             ..BatchRequest::default()
         }
     }
-}
 
-/// Extracts the changes and unread remainders from a response. Returns `None` if one key has too
-/// many versions.
-pub(super) fn found_in(answer: BatchResponse, spans: &[Span]) -> Result<Option<Changed>, TxnError> {
-    match &answer.error {
-        Some(error) if error.kind == ErrorKind::TooLarge as i32 => return Ok(None),
-        Some(error) if error.kind == ErrorKind::Waiting as i32 => {
-            return Ok(Some((Vec::new(), spans.to_vec())));
-        }
-        Some(error) => return Err(TxnError::from_server(error)),
-        None => {}
-    }
-    if answer.responses.len() != spans.len() {
-        return Err(TxnError::Invalid("a span of a feed has no response".into()));
-    }
-    let mut changes = Vec::new();
-    let mut rest = Vec::new();
-    for (span, response) in spans.iter().zip(answer.responses) {
-        changes.extend(response.changes);
-        let resume = response.resume;
-        if !resume.is_empty() {
-            if resume < span.start || span.end <= resume {
-                return Err(TxnError::Invalid("changes resume outside of their span".into()));
+    /// Extracts the changes and unread remainders from a response. Returns `None` if one key has too
+    /// many versions.
+    pub(super) fn found_in(
+        &self,
+        answer: BatchResponse,
+        spans: &[Span],
+    ) -> Result<Option<Changed>, TxnError> {
+        match &answer.error {
+            Some(error) if error.kind == ErrorKind::TooLarge as i32 => return Ok(None),
+            Some(error) if error.kind == ErrorKind::Waiting as i32 => {
+                return Ok(Some((Vec::new(), spans.to_vec())));
             }
-            rest.push(Span { start: resume, end: span.end.clone() });
+            Some(error) => return Err(TxnError::from_server(error)),
+            None => {}
         }
+        if answer.responses.len() != spans.len() {
+            return Err(TxnError::Invalid("a span of a feed has no response".into()));
+        }
+        let mut changes = Vec::new();
+        let mut rest = Vec::new();
+        for (span, response) in spans.iter().zip(answer.responses) {
+            changes.extend(response.changes);
+            self.later.fetch_max(response.later_ts, Ordering::Relaxed);
+            let resume = response.resume;
+            if !resume.is_empty() {
+                if resume < span.start || span.end <= resume {
+                    return Err(TxnError::Invalid("changes resume outside of their span".into()));
+                }
+                rest.push(Span { start: resume, end: span.end.clone() });
+            }
+        }
+        Ok(Some((changes, rest)))
     }
-    Ok(Some((changes, rest)))
+
+    /// See [`super::Feed::later`].
+    pub(super) fn later(&self) -> Timestamp {
+        Timestamp::from_raw(self.later.load(Ordering::Relaxed))
+    }
 }

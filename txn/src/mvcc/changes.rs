@@ -6,6 +6,8 @@
 //! - MVCC-CHANGES-2. The result is complete for the part of the span that it covers. An intent
 //!   there that may commit at or below `to` is a conflict, and any conflict invalidates the rest of
 //!   the result.
+//! - MVCC-CHANGES-3. `later` is at or above each version of that part, and at or above one intent of
+//!   each transaction that may have committed there, unless these are at or below `to`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
@@ -60,6 +62,8 @@ pub(crate) struct Changed {
     pub(crate) conflicts: Vec<(Bytes, Intent)>,
     /// The first key's changes alone exceed a batch. Retry with a shorter interval.
     pub(crate) is_too_much: bool,
+    /// The highest timestamp of the writes above the interval, or zero (MVCC-CHANGES-3).
+    pub(crate) later: Timestamp,
     /// What later requests for the covered span must look at.
     pub(crate) seen: Seen,
 }
@@ -240,6 +244,9 @@ impl ChangeQuery<'_> {
         });
         found.seen.after = after;
         found.seen.versions = newest.collect();
+        let versions = found.seen.versions.iter().map(|(_, ts)| *ts);
+        let erasures = tombstones.tombstones().map(|at| at.ts).filter(|ts| *ts > after);
+        found.later = versions.chain(erasures).fold(found.later, Timestamp::max);
         found.seen.condense(&reach);
         found.resume = Some(reach).filter(|reach| reach < end);
         Ok(found)
@@ -331,6 +338,7 @@ impl ChangeQuery<'_> {
         let mut unsettled = Vec::new();
         for span in spans.iter().filter_map(|span| span.within(start, reach)) {
             if to < span.oldest {
+                found.later = found.later.max(span.oldest);
                 found.seen.intent_spans.push(span);
                 continue;
             }
@@ -415,6 +423,8 @@ impl ChangeQuery<'_> {
             match self.owners.finished.get(&intent.txn.id) {
                 Some(finished) => {
                     found.seen.intents.push(key.clone());
+                    let committed = finished.commit_ts.filter(|ts| *ts > to);
+                    found.later = found.later.max(committed.unwrap_or_default());
                     let version = finished.version_of(&intent).filter(|it| self.is_within(it.ts));
                     if version.is_some() {
                         match touched[..stored].binary_search_by(|it| it.key.cmp(&key)) {
@@ -426,7 +436,12 @@ impl ChangeQuery<'_> {
                         }
                     }
                 }
-                None if to < intent.ts() || self.owners.is_pushed_above(&intent, to) => {
+                // Its owner was still open after the request had arrived.
+                None if self.owners.is_pushed_above(&intent, to) => {
+                    found.seen.intent_spans.push(IntentSpan::of(key, &intent));
+                }
+                None if to < intent.ts() => {
+                    found.later = found.later.max(intent.ts());
                     found.seen.intent_spans.push(IntentSpan::of(key, &intent));
                 }
                 None => found.conflicts.push((key, intent)),

@@ -9,9 +9,6 @@
 //!
 //! - FOLLOWER-READ-1. All reads at that timestamp return the same data, at any time and on any
 //!   replica. The batch has no uncertainty interval and never changes its timestamp.
-//! - FOLLOWER-READ-2. A list of changes has no uncertainty interval, and its reader learns of later
-//!   commits from the clock of the node that answers. A holder's clock says nothing about them, so it
-//!   answers only if there are none.
 
 use bytes::Bytes;
 use kv::api::RangeSnapshot;
@@ -60,11 +57,10 @@ impl ServerState {
                 continue;
             }
             if let RequestKind::Changes(changes) = kind {
-                let answer = match is_closed {
-                    true => self.changes_of_past(range, view, changes, ts)?,
-                    false => self.leased_changes(view, changes, ts)?,
+                let Some(answer) = self.followed_changes(range, (view, is_closed), changes, ts)?
+                else {
+                    return Ok(None);
                 };
-                let Some(answer) = answer else { return Ok(None) };
                 answers.push(answer);
                 continue;
             }
@@ -98,14 +94,12 @@ impl ServerState {
         });
         Ok(Some(answers))
     }
-}
 
-impl ServerState {
     /// Returns the changes up to `ts`, unless an intent conflicts or they are too large.
-    fn changes_of_past(
+    fn followed_changes(
         &self,
         range: RangeId,
-        view: &RangeSnapshot,
+        (view, is_closed): (&RangeSnapshot, bool),
         changes: &Changes,
         ts: Timestamp,
     ) -> Result<Option<Response>, RangeError> {
@@ -117,28 +111,10 @@ impl ServerState {
         let query = ChangeQuery { snapshot: view, owners, times: (from, ts), with_old_values };
         let found = self.report_damage(find_changes(&self.env, query, (start, end), None))?;
         // The GC threshold only rises, so if `from` is readable now, the snapshot was complete.
-        if self.ranges.look_back(range, (start, end), from)?.is_none() {
+        if is_closed && self.ranges.look_back(range, (start, end), from)?.is_none() {
             return Ok(None);
         }
         Ok(found.is_whole().then(|| answer_changes(found)))
-    }
-
-    /// Returns the changes up to `ts` under a read lease, unless the span has a later version or an
-    /// intent (FOLLOWER-READ-2).
-    fn leased_changes(
-        &self,
-        view: &RangeSnapshot,
-        changes: &Changes,
-        ts: Timestamp,
-    ) -> Result<Option<Response>, RangeError> {
-        let times = (Timestamp::from_raw(changes.from_ts), Timestamp::MAX);
-        let owners = &Owners::default();
-        let with_old_values = changes.with_old_values;
-        let query = ChangeQuery { snapshot: view, owners, times, with_old_values };
-        let span = (&changes.span.start, &changes.span.end);
-        let found = self.report_damage(find_changes(&self.env, query, span, None))?;
-        let is_newest = found.changes.iter().all(|change| change.ts <= ts.raw());
-        Ok((found.is_whole() && is_newest).then(|| answer_changes(found)))
     }
 }
 

@@ -231,3 +231,30 @@ async fn a_key_with_more_history_than_a_page_stays_in_order() {
     written.sort();
     assert_eq!(read, written);
 }
+
+/// MVCC-CHANGES-3.
+#[tokio::test(start_paused = true)]
+async fn a_read_reports_the_writes_above_it() {
+    let cluster = LocalCluster::new();
+    let (db, clock) = (db(&cluster), &cluster.env.clock);
+    let from = clock.now();
+    let later_than = async |to| {
+        let mut feed = db.subscribe_spans(vec![key(0)..key(2)], from, FeedOptions::default());
+        assert_eq!(feed.catch_up(to).await.unwrap().changes, []);
+        feed.later()
+    };
+    let before = clock.now();
+    assert_eq!(later_than(before).await, Timestamp::ZERO);
+    let mut txn = db.begin(TxnOptions::default());
+    txn.put(key(0), "new".into()).unwrap();
+    txn.flush(Flush::Complete).await.unwrap();
+    let intent = later_than(before).await;
+    assert!(before < intent);
+    // Another key's reader pushes the commit above the first intent.
+    sleep(50).await;
+    db.begin(TxnOptions::default()).get(key(5)).await.unwrap();
+    txn.put(key(5), "new".into()).unwrap();
+    let commit = txn.commit().await.unwrap();
+    assert!(intent < commit);
+    assert_eq!(later_than(intent).await, commit);
+}

@@ -29,7 +29,7 @@ use txn::db::{Access, Condition, Isolation, TxnHandle, written};
 
 use super::{TxnCatalog, Used};
 use crate::level::Level;
-use crate::node_snapshot::{Need, NodeSnapshot, Source, Version};
+use crate::node_snapshot::{NodeSnapshot, Source, Version};
 use crate::snapshot::{Admit, Key, Records, Snapshot};
 use crate::{ALL_ROWS, codec, databases, nearby};
 
@@ -116,7 +116,7 @@ impl TxnCatalog {
         } else {
             BIND_PATIENCE
         };
-        node.refreshed(&source, start_of(txn), patience, Need::Recent).await;
+        node.refreshed(&source, start_of(txn), patience).await;
     }
 
     /// Browses as much as a statement may ask for.
@@ -179,7 +179,6 @@ impl TxnCatalog {
     /// Makes the next browse read the comments again, after the transaction has written one.
     pub fn forget_comments(&mut self) {
         self.overlay.has_stale_comments = true;
-        self.overlay.has_comments = true;
     }
 
     /// Decodes a stored descriptor, unless the node has done so.
@@ -226,7 +225,7 @@ impl TxnCatalog {
             None if is_temporary_schema(schema) => {
                 return Ok(self.peek_schema(txn, schema).await?.iter().any(|it| key.matches(it)));
             }
-            None => self.read_snapshot(txn, Need::Recent, &mut |_| Ok(())).await?,
+            None => self.read_snapshot(txn, &mut |_| Ok(())).await?,
         };
         Ok(!self.overlay.snapshot.insert(snapshot).find(key).is_empty())
     }
@@ -254,7 +253,7 @@ impl TxnCatalog {
         let mut charge = Charge::new(self.budget.clone());
         if let Some((node, source)) = self.refreshable(txn).filter(|_| self.leases.db().has_peers())
         {
-            // The refresh takes three round trips, and its first can overlap the read of the schemas.
+            // The refresh can overlap the read of the schemas.
             node.prepare_query(&source, oldest_ts(txn), start_of(txn));
         }
         // The timestamp advances only within the uncertainty interval, so this loop ends.
@@ -262,8 +261,7 @@ impl TxnCatalog {
             let read_ts = txn.read_ts();
             self.overlay.schemas = None;
             self.load_schemas(txn).await?;
-            let snapshot =
-                self.read_snapshot(txn, Need::Certain, &mut |it| charge.cover(it)).await?;
+            let snapshot = self.read_snapshot(txn, &mut |it| charge.cover(it)).await?;
             if txn.read_ts() == read_ts {
                 break snapshot;
             }
@@ -300,20 +298,13 @@ impl TxnCatalog {
     }
 
     /// Returns the descriptors and comments that the transaction sees (BROWSE-1).
-    async fn read_snapshot(
-        &self,
-        txn: &mut TxnHandle,
-        need: Need,
-        admit: Admit<'_>,
-    ) -> SqlResult<Snapshot> {
+    async fn read_snapshot(&self, txn: &mut TxnHandle, admit: Admit<'_>) -> SqlResult<Snapshot> {
         let records = Records::of(self.database);
         let refreshable = self.refreshable(txn);
         let mut derived = None;
         if let Some((node, source)) = &refreshable {
             node.note_query(source, oldest_ts(txn));
-            if let Some(version) =
-                node.refreshed(source, start_of(txn), BROWSE_PATIENCE, need).await
-            {
+            if let Some(version) = node.refreshed(source, start_of(txn), BROWSE_PATIENCE).await {
                 derived = self.derive(txn, &records, &version).await?;
             }
         }
@@ -330,7 +321,7 @@ impl TxnCatalog {
                 if let Some((node, source)) = refreshable.filter(|_| !self.is_changing())
                     && !snapshot.is_same(&known)
                 {
-                    node.begin_refresh(&source, Need::Recent);
+                    node.begin_refresh(&source);
                 }
                 snapshot
             }

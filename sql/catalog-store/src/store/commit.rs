@@ -1,9 +1,6 @@
 //! Keeps a transaction's reads and its commit within the validity of the descriptors that it has used
 //! (SCHEMA-STORE-1, SCHEMA-STORE-4).
 
-use std::time::Duration;
-
-use futures::future::BoxFuture;
 use sql_catalog::descriptor::roles::ROLES;
 use sql_records::keys;
 use sql_rows::OrSql;
@@ -158,22 +155,6 @@ impl TxnCatalog {
         }
         self.committing = true;
         Ok(())
-    }
-
-    /// Returns the wait that must precede the acknowledgement of a commit at `ts`, if any.
-    ///
-    /// A catalog query learns of changes through the leaseholders' clocks (NODE-SNAPSHOT-2). Their answers
-    /// have advanced this node's clock, so a commit that is still ahead of it may be ahead of theirs.
-    /// Such a change waits until all clocks have passed it.
-    pub fn clock_wait(&self, ts: Timestamp) -> Option<BoxFuture<'static, ()>> {
-        let clock = &self.leases.env().clock;
-        let changes_catalog = self.is_changing() || self.overlay.has_comments;
-        if !changes_catalog || ts <= clock.latest() {
-            return None;
-        }
-        let now = clock.now();
-        let lead = Duration::from_millis(ts.wall_ms().saturating_sub(now.wall_ms()) + 1);
-        (now < ts).then(|| clock.sleep(lead + clock.max_offset()))
     }
 
     /// Records the commit's outcome: its timestamp, or `None` if it failed.

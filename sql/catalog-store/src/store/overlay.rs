@@ -34,8 +34,6 @@ pub struct Overlay {
     pub(super) is_whole: bool,
     /// The transaction has written comments that `snapshot` lacks.
     pub(super) has_stale_comments: bool,
-    /// The transaction has written comments.
-    pub(super) has_comments: bool,
     /// A statement has listed the objects of a schema.
     pub(super) has_listed: AtomicBool,
     /// User-defined schemas and their OIDs, if loaded.

@@ -103,5 +103,5 @@ pub(in crate::server) fn find(
 /// Builds the response.
 pub(in crate::server) fn answer(found: Changed) -> Response {
     let resume = found.resume.unwrap_or_default();
-    Response { changes: found.changes, resume, ..Response::default() }
+    Response { changes: found.changes, later_ts: found.later.raw(), resume, ..Response::default() }
 }

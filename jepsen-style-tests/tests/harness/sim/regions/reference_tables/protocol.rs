@@ -156,14 +156,15 @@ async fn a_write_revokes_the_lease() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_holder_lists_changes_unless_it_has_later_ones() {
+async fn a_holder_lists_changes_and_reports_later_ones() {
     check(None, async |world| {
-        // Returns the number of changes, and whether the holder has answered.
+        // Returns the number of changes, whether the holder has answered, and whether there are later ones.
         let changes = async |from, to| {
             let feed =
                 world.node(world.holder).db().subscribe(START..END, from, FeedOptions::default());
             let (mut feed, start) = (feed.through_read_leases(vec![START..END]), Instant::now());
-            (feed.catch_up(to).await.unwrap().changes.len(), start.elapsed().is_zero())
+            let count = feed.catch_up(to).await.unwrap().changes.len();
+            (count, start.elapsed().is_zero(), feed.later() > to)
         };
         let now = || world.node(world.holder).env().clock.now();
         world.slow_down();
@@ -174,13 +175,13 @@ async fn a_holder_lists_changes_unless_it_has_later_ones() {
         world.write(world.grantor, "new").await;
         sleep(ms(10)).await;
         let between = now();
-        assert_eq!(changes(from, between).await, (1, false));
+        assert_eq!(changes(from, between).await, (1, false, false));
         world.write(world.grantor, "newer").await;
         sleep(ms(1_500)).await;
         world.acquire().await;
-        assert_eq!(changes(from, now()).await, (2, true));
-        assert_eq!(changes(now(), now()).await, (0, true));
-        changes(from, between).await == (1, false)
+        assert_eq!(changes(from, now()).await, (2, true, false));
+        assert_eq!(changes(now(), now()).await, (0, true, false));
+        changes(from, between).await == (1, true, true)
     })
     .await;
 }
