@@ -1,7 +1,7 @@
 //! Shows the distribution of the current database and of its tables as security labels, which
 //! `pg_dump` saves.
 
-use sql_catalog::descriptor::distribution::{Choice, Distribution, Ids};
+use sql_catalog::descriptor::distribution::{Choice, Distribution, Ids, Slot};
 use sql_catalog::descriptor::unscoped::NO_SCHEMA;
 use sql_catalog::descriptor::{Descriptor, TableDescriptor};
 use sql_catalog::function::EvalContext;
@@ -13,8 +13,9 @@ use sql_values::types::Datum;
 
 use super::{Builder, oids, text, user_objects};
 
-/// Returns what follows DISTRIBUTE. Isolation suits one cluster's load, and is left out.
-fn of_database(Distribution { column, tenants, shards, ids, .. }: &Distribution) -> String {
+/// Returns what follows DISTRIBUTE, and then the isolated tenants if `shows_tenants`.
+fn of_database(distribution: &Distribution, shows_tenants: bool) -> String {
+    let Distribution { column, tenants, shards, ids, isolated, zones, .. } = distribution;
     let references = tenants.as_ref().map_or_else(String::new, |(schema, name)| {
         format!(" REFERENCES {}.{}", quoted_identifier(schema), quoted_identifier(name))
     });
@@ -22,7 +23,13 @@ fn of_database(Distribution { column, tenants, shards, ids, .. }: &Distribution)
         Ids::Ordered => "ordered",
         Ids::PerTenant => "per_tenant",
     };
-    format!("BY {}{references} WITH (shards = {shards}, ids = {ids})", quoted_identifier(column))
+    let clause = |(tenant, slot): &(String, Slot)| {
+        let zone = zones.get(slot).map_or_else(String::new, |zone| format!(" USING {zone}"));
+        format!(" ISOLATE ('{}' IN SHARD {}{zone})", tenant.replace('\'', "''"), slot.shard())
+    };
+    let isolated: String = isolated.iter().filter(|_| shows_tenants).map(clause).collect();
+    let column = quoted_identifier(column);
+    format!("BY {column}{references} WITH (shards = {shards}, ids = {ids}){isolated}")
 }
 
 /// Returns what follows SET DISTRIBUTION, unless the table needs no such statement.
@@ -53,7 +60,11 @@ fn of_table(table: &TableDescriptor, distribution: Option<&Distribution>) -> Opt
     })
 }
 
-pub(super) fn rows(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
+pub(super) fn rows(
+    rows: &mut Builder<'_>,
+    ctx: &EvalContext<'_>,
+    shows_tenants: bool,
+) -> SqlResult<()> {
     let unscoped = ctx.catalog.descriptors(NO_SCHEMA)?;
     let distribution = unscoped.iter().find_map(Descriptor::distribution);
     let common = |class: u32, object: u32, kind: &str, label: String| {
@@ -68,7 +79,7 @@ pub(super) fn rows(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<(
     };
     if let Some(distribution) = distribution.filter(|_| rows.table.name != "pg_seclabel") {
         let id = ctx.catalog.database_id().0;
-        rows.add(&common(PG_DATABASE, id, "database", of_database(distribution)));
+        rows.add(&common(PG_DATABASE, id, "database", of_database(distribution, shows_tenants)));
     }
     if rows.table.name == "pg_shseclabel" {
         return Ok(());

@@ -8,6 +8,7 @@ use std::sync::{Arc, LazyLock};
 use sql_catalog::descriptor::database::Database;
 use sql_catalog::descriptor::locality::REGIONS_LABEL;
 use sql_catalog::descriptor::method::IndexMethod;
+use sql_catalog::descriptor::roles::DATABASE_OWNER;
 use sql_catalog::descriptor::{Descriptor, ObjectKind, TableDescriptor, TableId};
 use sql_catalog::function::{Body, CastMethod, EvalContext, Function};
 use sql_catalog::system::{ZONE_LABEL, is_view};
@@ -155,7 +156,7 @@ impl SystemTables<'_> {
             "pg_shdescription" => descriptions(rows, ctx, true),
             "pg_seclabel" | "pg_seclabels" | "pg_shseclabel" => {
                 // A table must be shared before it accepts a zone configuration.
-                super::distribution_labels::rows(rows, ctx)?;
+                super::distribution_labels::rows(rows, ctx, self.may_see(DATABASE_OWNER))?;
                 zone_labels(rows, ctx)?;
             }
             "pg_operator" => {

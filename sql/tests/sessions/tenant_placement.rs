@@ -140,3 +140,32 @@ async fn zones_keep_tables_shared_and_only_quiet_tables_become_references() {
     let kinds = rows(&mut admin, KINDS).await;
     assert!(kinds.iter().any(|it| it.starts_with("plans: shared")), "{kinds:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_dump_keeps_the_isolated_tenants_and_their_zones() {
+    const LABEL: &str = "select label from pg_shseclabel where provider = 'meridian_distribution'";
+    let (_, mut client) = setup().await;
+    let zone = "using num_replicas = 5, constraints = '[+region=eu]'";
+    ok(&mut client, "alter database defaultdb distribute by account with (shards = 4)").await;
+    ok(&mut client, "alter tenant 8 isolate").await;
+    ok(&mut client, &format!("alter tenant 9 configure zone {zone}")).await;
+    let label = first(&mut client, LABEL).await;
+    let zones = rows(&mut client, "show zone configurations").await;
+    ok(&mut client, "set role guest").await;
+    assert!(!first(&mut client, LABEL).await.contains("ISOLATE"), "tenants are data");
+
+    let (_, mut loaded) = setup().await;
+    let load = |label: &str| {
+        format!("security label for meridian_distribution on database defaultdb is $${label}$$")
+    };
+    let owner = "alter database defaultdb owner to guest; alter table tickets owner to guest";
+    ok(&mut loaded, &format!("{owner}; alter role guest login; set role guest")).await;
+    assert_eq!(state(&mut loaded, &load(&label)).await, "42501");
+    ok(&mut loaded, "reset role").await;
+    let beyond = "by account with (shards = 4) isolate ('8' in shard 4)";
+    assert_eq!(state(&mut loaded, &load(beyond)).await, "22023");
+    ok(&mut loaded, &load(&label)).await;
+    assert_eq!(rows(&mut loaded, &format!("{ISOLATED} order by 1")).await, ["8", "9"]);
+    assert_eq!(rows(&mut loaded, "show zone configurations").await, zones);
+    assert_eq!(first(&mut loaded, LABEL).await, label);
+}

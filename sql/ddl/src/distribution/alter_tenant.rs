@@ -2,7 +2,8 @@
 
 use sql_catalog::descriptor::distribution::{self, Distribution, SLOTS_PER_SHARD, Shards, Slot};
 use sql_catalog::descriptor::unscoped::NO_SCHEMA;
-use sql_parse::{AlterTenant, AlterTenantAction};
+use sql_exec::sink::Notice;
+use sql_parse::{AlterTenant, AlterTenantAction, ConfigureZone, Isolated};
 use sql_rows::row;
 use sql_statement::context::editor::CatalogEditor;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -13,7 +14,7 @@ use super::database::{check_owns_moving, read, write};
 use super::table::{of_database, start_job};
 use crate::catalog::Catalog;
 use crate::change::{Done, Run, Table};
-use crate::errors::notice;
+use crate::errors::{invalid_value, notice};
 use crate::zone::{self, Zone, tenant_name};
 use crate::{lookup, rights};
 
@@ -36,7 +37,6 @@ impl Run for AlterTenant {
         let (tenant, shard) = resolve(&wanted, &tables, &self.tenant)?;
         let name = tenant_name(&tenant);
         let own = wanted.isolated.iter().find(|it| it.0 == tenant).map(|it| it.1);
-        let zone_of = |slot| Zone::of_tenant(database.id, &tenant, slot);
         let mut notices = Vec::new();
         let action = match &self.action {
             AlterTenantAction::Isolate => {
@@ -54,11 +54,7 @@ impl Run for AlterTenant {
             AlterTenantAction::ConfigureZone(change) => {
                 cx.current_role.check_superuser("configure zones")?;
                 if change.parameters.is_some() || own.is_some() {
-                    let slot = isolate(&mut wanted, &tenant, shard)?;
-                    notices = Box::pin(zone::configure(cx, change, zone_of(slot))).await?.1;
-                    let rule = zone::config_at(cx, &zone_of(slot).span.start).await?;
-                    wanted.zones.remove(&slot);
-                    wanted.zones.extend(rule.as_ref().and_then(zone::label).map(|it| (slot, it)));
+                    notices = place(cx, &mut wanted, (&tenant, shard), change).await?;
                 }
                 "CONFIGURE ZONE"
             }
@@ -72,6 +68,44 @@ impl Run for AlterTenant {
     fn runs_alone(&self) -> Option<&'static str> {
         Some(Self::NAME)
     }
+}
+
+/// Isolates the tenants of a dump, and gives them their zones.
+pub(super) async fn restore(
+    cx: &mut CatalogEditor<'_>,
+    wanted: &mut Distribution,
+    tenants: &[Isolated],
+) -> SqlResult<Vec<Notice>> {
+    let mut notices = Vec::new();
+    for Isolated { tenant, shard, zone } in tenants {
+        if *shard >= wanted.shards {
+            return Err(invalid_value(format!("the database has no shard {shard}")));
+        }
+        isolate(wanted, tenant, *shard)?;
+        if let Some(zone) = zone {
+            cx.current_role.check_superuser("configure zones")?;
+            notices.extend(place(cx, wanted, (tenant, *shard), zone).await?);
+        }
+    }
+    Ok(notices)
+}
+
+/// Isolates a tenant and changes its zone. The caller has checked the right to do so.
+#[txn::boxed]
+async fn place(
+    cx: &mut CatalogEditor<'_>,
+    wanted: &mut Distribution,
+    (tenant, shard): (&str, u16),
+    change: &ConfigureZone,
+) -> SqlResult<Vec<Notice>> {
+    let slot = isolate(wanted, tenant, shard)?;
+    let zone = Zone::of_tenant(cx.session.engine.database, tenant, slot);
+    let start = zone.span.start.clone();
+    let (_, notices) = Box::pin(zone::configure(cx, change, zone)).await?;
+    let rule = zone::config_at(cx, &start).await?;
+    wanted.zones.remove(&slot);
+    wanted.zones.extend(rule.as_ref().and_then(zone::label).map(|it| (slot, it)));
+    Ok(notices)
 }
 
 /// Returns the current database's distribution, which no other transaction can change from now on.

@@ -21,8 +21,8 @@ use sql_values::identifier::quoted_identifier;
 use txn::db::{TxnHandle, TxnOptions};
 
 use super::layout::{keeps_rows, relaid};
-use super::references;
 use super::table::{of_database, start_job};
+use super::{alter_tenant, references};
 use crate::catalog::Catalog;
 use crate::change::{self, Done, Run, Table};
 use crate::columns::column_name;
@@ -33,9 +33,13 @@ impl Run for Distribute {
     const NAME: &str = "ALTER DATABASE";
 
     async fn run(&self, cx: &mut CatalogEditor<'_>) -> SqlResult<Done> {
-        let (wanted, tables) = resolve(cx, self).await?;
+        let (mut wanted, tables) = resolve(cx, self).await?;
+        let mut notices = Vec::new();
+        if let Some((wanted, by)) = wanted.as_mut().zip(self.by.as_ref()) {
+            notices = alter_tenant::restore(cx, wanted, &by.isolated).await?;
+            notices.extend(advice(wanted, self, &tables));
+        }
         check_owns_moving(cx, wanted.as_ref(), &tables)?;
-        let notices = wanted.iter().filter_map(|it| advice(it, self, &tables)).collect();
         let name = quoted_identifier(&self.name);
         let description = match &wanted {
             Some(wanted) => {

@@ -4,6 +4,7 @@ use sql_values::error::SqlResult;
 use sqlparser::tokenizer::Token;
 
 use super::view::option_list;
+use super::zone::ConfigureZone;
 use crate::Name;
 use crate::cursor::Cursor;
 
@@ -16,6 +17,20 @@ pub struct DistributeBy {
     pub references: Option<Name>,
     /// The parameters after WITH.
     pub options: Vec<(String, String)>,
+    /// The tenants that a dump's label isolates.
+    pub isolated: Vec<Isolated>,
+}
+
+/// `ISOLATE ('tenant' IN SHARD n [USING zone])`. A dump has it before its tables, so nothing else tells the
+/// tenant's type and shard.
+#[derive(Clone, Debug)]
+pub struct Isolated {
+    /// The tenant as text.
+    pub tenant: String,
+    /// Its shard.
+    pub shard: u16,
+    /// Its zone configuration.
+    pub zone: Option<ConfigureZone>,
 }
 
 /// ALTER DATABASE ... DISTRIBUTE.
@@ -41,7 +56,8 @@ impl Distribute {
         let column = cursor.ident()?;
         let references = cursor.eat("references").then(|| cursor.name()).transpose()?;
         let options = cursor.eat("with").then(|| option_list(cursor)).transpose()?;
-        let by = DistributeBy { column, references, options: options.unwrap_or_default() };
+        let options = options.unwrap_or_default();
+        let by = DistributeBy { column, references, options, isolated: Vec::new() };
         Ok(Some(Distribute { name, by: Some(by) }))
     }
 }

@@ -1,12 +1,13 @@
 //! The security labels that carry a distribution through a dump.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sqlparser::tokenizer::Token;
 
 use super::Ddl;
 use super::action::AlterAction;
 use super::alter_table::AlterTable;
-use super::distribution::{Distribute, DistributionChange};
-use super::zone::parse_label_text;
+use super::distribution::{Distribute, DistributionChange, Isolated};
+use super::zone::{ConfigureZone, ZoneTarget, parse_label_text};
 use crate::cursor::Cursor;
 
 /// Their provider.
@@ -24,7 +25,7 @@ pub(crate) fn parse_distribution_label(cursor: &mut Cursor<'_>) -> SqlResult<Ddl
         let name = cursor.ident()?;
         let label = label(cursor, "none")?;
         let text = format!("database d distribute {label}");
-        let parsed = parse_label_text(&text, |cursor| Distribute::parse(cursor, "alter"));
+        let parsed = parse_label_text(&text, of_database);
         let parsed = parsed.flatten().ok_or_else(|| invalid(&label))?;
         return Ok(Ddl::Distribute(Distribute { name, ..parsed }));
     }
@@ -34,6 +35,24 @@ pub(crate) fn parse_distribution_label(cursor: &mut Cursor<'_>) -> SqlResult<Ddl
     let change = parse_label_text(&format!("set distribution {label}"), DistributionChange::parse);
     let actions = vec![AlterAction::Distribution(change.flatten().ok_or_else(|| invalid(&label))?)];
     Ok(Ddl::AlterTable(AlterTable { kind: None, name, if_exists: false, only: false, actions }))
+}
+
+/// Parses ALTER DATABASE ... DISTRIBUTE, followed by the isolated tenants.
+fn of_database(cursor: &mut Cursor<'_>) -> SqlResult<Option<Distribute>> {
+    let mut parsed = Distribute::parse(cursor, "alter")?;
+    while let Some(Distribute { by: Some(by), .. }) = &mut parsed
+        && cursor.eat("isolate")
+    {
+        cursor.expect_token(&Token::LParen)?;
+        let tenant = cursor.string().ok_or_else(|| cursor.error())?;
+        cursor.expect("in shard")?;
+        let shard = cursor.number().and_then(|it| it.parse().ok()).ok_or_else(|| cursor.error())?;
+        let has_zone = cursor.is_at(0, "using");
+        let zone = has_zone.then(|| ConfigureZone::parse_rest(cursor, ZoneTarget::All));
+        by.isolated.push(Isolated { tenant, shard, zone: zone.transpose()? });
+        cursor.expect_token(&Token::RParen)?;
+    }
+    Ok(parsed)
 }
 
 /// Parses the rest of the statement. NULL stands for the label `absent`.

@@ -71,7 +71,7 @@ pub use create_table::CreateTable;
 pub use database::{
     AlterDatabase, AlterDatabaseAction, CreateDatabase, DatabaseOption, DropDatabase,
 };
-pub use distribution::{Distribute, DistributeBy, DistributionChange};
+pub use distribution::{Distribute, DistributeBy, DistributionChange, Isolated};
 pub use distribution_label::DISTRIBUTION_PROVIDER;
 pub(crate) use distribution_label::parse_distribution_label;
 pub use do_block::DoBlock;
