@@ -268,7 +268,7 @@ impl Session {
             });
         } else if self.must_stay() {
             return Err("the session has state that cannot move");
-        } else if open.explicit && open.statements > 0 {
+        } else if open.explicit && !open.has_only_savepoints() {
             return Err("the block has begun here");
         }
         let mut destination = Destination::of(&session_context!(self), open, plan)?;

@@ -99,12 +99,12 @@ impl Session {
             name.is_empty() && (portal.end.is_some() || is_control && portal.tag.is_none())
         });
         // A block keeps the locks of the tables that its statements have read.
-        let has_tables = open.statements > 0 && open.catalog.uses().next().is_some();
+        let has_tables = !open.has_only_savepoints() && open.catalog.uses().next().is_some();
         let is_blank = are_done
             && !has_tables
             && self.schema_locks.is_empty()
             && !self.resources.transaction_id.is_assigned();
-        is_blank.then(|| Block::of(open))?
+        is_blank.then(|| Block::of(open, &self.settings))?
     }
 
     /// True if the next statement may run on another node (MOVING-2).
@@ -187,7 +187,7 @@ impl Session {
         }
         *self.resources.generator.lock().unwrap_or_else(PoisonError::into_inner) =
             seed.try_into().ok();
-        self.replace_block(block);
+        self.replace_block(block.as_ref())?;
         self.note_known(peer);
         Ok(has_settings)
     }
@@ -204,7 +204,7 @@ impl Session {
     }
 
     /// Gives up the transaction without ending its settings, because another node continues it.
-    pub(super) fn replace_block(&mut self, block: Option<Block>) {
+    pub(super) fn give_up_block(&mut self) {
         let is_blank = self.movable_block().is_some();
         self.portals.clear();
         self.retry.end_transaction(true);
@@ -214,8 +214,15 @@ impl Session {
         if is_blank && let State::Open(open) = std::mem::take(&mut self.state) {
             self.spare.keep(open);
         }
-        self.state = block
-            .map_or(State::Idle, |block| State::Open(block.open(&self.engine, &mut self.spare)));
+        self.state = State::Idle;
+    }
+
+    fn replace_block(&mut self, block: Option<&Block>) -> SqlResult<()> {
+        self.give_up_block();
+        if let Some(block) = block {
+            self.state = State::Open(block.open(&self.engine, &mut self.spare, &self.settings)?);
+        }
+        Ok(())
     }
 
     /// Leaves the session to a host, after [`Session::may_leave`]. Returns the state that it lacks.
@@ -223,7 +230,7 @@ impl Session {
         let has_user_schema = self.resources.user_schemas.known(self.settings.user());
         let changes = Changes { has_user_schema, ..self.export(peer) };
         // A Parse message may have taken leases, for which the block's own DDL would wait.
-        self.replace_block(changes.block);
+        self.replace_block(changes.block.as_ref()).expect("this block has had these savepoints");
         self.client.activity.iter().for_each(|entry| entry.set_away(true));
         changes
     }

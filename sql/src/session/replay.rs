@@ -30,14 +30,14 @@ impl Session {
 
     /// Ends the transaction that a lost host was running. Returns the parameters to report.
     pub fn end_lost_transaction(&mut self, committed: bool) -> Vec<Change> {
-        self.replace_block(None);
+        self.give_up_block();
         self.resources.advisory.roll_back(None);
         self.settings.end_transaction(committed)
     }
 
     /// Fails the block that a lost host was running. No savepoint can recover it.
     pub fn fail_lost_block(&mut self) {
-        self.replace_block(None);
+        self.give_up_block();
         self.resources.advisory.roll_back(None);
         self.state = State::Failed(None);
         self.failed_without_savepoint = false;
@@ -85,7 +85,7 @@ impl Session {
         self.schema_locks.clear();
         self.audit.end_transaction(false);
         self.events.end_transaction(&self.engine.events, &self.client, false);
-        self.replace_block(None);
+        self.give_up_block();
     }
 
     /// Prepares for a batch that has run on a lost host for `time`. The session commits no write while

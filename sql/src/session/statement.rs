@@ -169,8 +169,8 @@ impl Session {
         open.txn.note_request(if portal.is_some() { clock.latest() } else { clock.now() });
         if open.is_read_committed() {
             open.begin_statement().await?;
-        } else if open.explicit && open.statements == 0 && !open.txn.reads().has_read {
-            // As in PostgreSQL, the first statement takes the snapshot, not BEGIN.
+        } else if open.explicit && open.has_only_savepoints() && !open.txn.reads().has_read {
+            // As in PostgreSQL, the first statement takes the snapshot, not BEGIN or SAVEPOINT.
             open.txn.try_catch_up().await.or_sql()?;
         }
         if portal.is_some() {

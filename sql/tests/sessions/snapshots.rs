@@ -131,3 +131,17 @@ async fn a_historical_read_reaches_no_rows_from_before_a_grant() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_savepoint_takes_no_snapshot() {
+    let node = engine(&LocalCluster::new());
+    let (mut reader, mut writer) = (session(&node), session(&node));
+    ok(&mut writer, "create table t (a int primary key)").await;
+    ok(&mut reader, &format!("{BEGIN}; savepoint a; savepoint b")).await;
+    for value in 1..=2 {
+        pause(2_000).await;
+        ok(&mut writer, &format!("insert into t values ({value})")).await;
+        assert_eq!(first(&mut reader, "select count(*) from t").await, "1");
+        ok(&mut reader, "rollback to a").await;
+    }
+}

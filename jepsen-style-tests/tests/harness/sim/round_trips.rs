@@ -60,7 +60,7 @@ const INSERT: &str = "INSERT INTO posts (author, title) VALUES (#, 'new') RETURN
 
 /// Each request's name, its most round trips for each [`Placement`], and its statements. `#` stands
 /// for the number of the run.
-const REQUESTS: [(&str, [u64; 3], &[&str]); 7] = [
+const REQUESTS: [(&str, [u64; 3], &[&str]); 8] = [
     ("unique read", [0, 1, 2], &["SELECT * FROM users WHERE email = 'u#'"]),
     (
         "page",
@@ -85,6 +85,18 @@ const REQUESTS: [(&str, [u64; 3], &[&str]); 7] = [
             INSERT,
             "UPDATE users SET posts = posts + 1 WHERE id = #",
             "INSERT INTO comments (post, author) VALUES (#, #)",
+            "COMMIT",
+        ],
+    ),
+    (
+        "nested block",
+        [1, 5, UNCOUNTED],
+        &[
+            "BEGIN",
+            "SAVEPOINT s",
+            "UPDATE users SET posts = posts + 1 WHERE email = 'u#'",
+            INSERT,
+            "RELEASE s",
             "COMMIT",
         ],
     ),

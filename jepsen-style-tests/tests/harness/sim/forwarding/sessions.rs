@@ -55,6 +55,7 @@ const CONTROL: &[&str] = &[
     "BEGIN",
     "BEGIN ISOLATION LEVEL READ COMMITTED",
     "BEGIN READ ONLY",
+    "BEGIN; SAVEPOINT s",
     "COMMIT",
     "COMMIT",
     "COMMIT",

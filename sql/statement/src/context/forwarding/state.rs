@@ -6,7 +6,7 @@ use std::sync::Arc;
 use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog_store::temporary::TemporarySchema;
 use sql_parse::IsolationLevel;
-use sql_settings::settings::Modes;
+use sql_settings::settings::{Modes, Settings};
 use sql_values::error::SqlResult;
 use sql_values::types::DatabaseLocale;
 use txn::Timestamp;
@@ -184,7 +184,7 @@ pub struct MovedStatement {
 }
 
 /// A transaction block on which no later statement depends, except for these fields.
-#[derive(Clone, Copy, PartialEq, prost::Message)]
+#[derive(Clone, PartialEq, prost::Message)]
 pub struct Block {
     #[prost(uint32, tag = "1")]
     level: u32,
@@ -196,23 +196,26 @@ pub struct Block {
     started: i64,
     #[prost(bool, tag = "5")]
     has_statements: bool,
+    #[prost(string, repeated, tag = "6")]
+    savepoints: Vec<String>,
 }
 
 impl Block {
-    /// Describes a block that has no snapshot, locks, writes, savepoints or work for its commit.
-    pub fn of(open: &OpenTxn) -> Option<Block> {
+    /// Describes a block that has no snapshot, locks, writes or work for its commit.
+    pub fn of(open: &OpenTxn, settings: &Settings) -> Option<Block> {
         let (defers_all, defers) = open.constraints.modes();
         let is_blank = open.explicit
-            && (open.statements == 0 || open.is_read_committed())
+            && (open.has_only_savepoints() || open.is_read_committed())
             && open.txn.writes().has_only_read
             && !(open.txn.writes().has_writes || Checkpoint::of(&open.txn).is_shared)
-            && open.depth() == 0
             && open.past().is_none()
             && !open.has_pending_work()
             && defers_all.is_none()
             && defers.is_empty()
             && open.call_state.lock().large_objects.is_empty();
-        is_blank.then(|| Block {
+        let savepoints = is_blank.then(|| open.repeatable_savepoints(|| settings.save()))??;
+        Some(Block {
+            savepoints,
             level: LEVELS.iter().position(|it| *it == open.isolation).unwrap_or(0) as u32,
             read_only: open.read_only,
             deferrable: open.deferrable,
@@ -222,14 +225,23 @@ impl Block {
     }
 
     /// Opens the block on this node.
-    pub fn open(self, engine: &Arc<SqlEngine>, spare: &mut SpareTxn) -> Box<OpenTxn> {
+    pub fn open(
+        &self,
+        engine: &Arc<SqlEngine>,
+        spare: &mut SpareTxn,
+        settings: &Settings,
+    ) -> SqlResult<Box<OpenTxn>> {
         let isolation = LEVELS[self.level as usize % LEVELS.len()];
         let modes = Modes { read_only: self.read_only, isolation, deferrable: self.deferrable };
         let mut open = spare.begin(engine, modes, self.started);
         open.explicit = true;
-        open.statements = self.has_statements.into();
+        for name in &self.savepoints {
+            open.savepoint(name, settings.save())?;
+            open.statements += 1;
+        }
+        open.statements = open.statements.max(self.has_statements.into());
         open.rest();
-        open
+        Ok(open)
     }
 }
 
