@@ -99,9 +99,9 @@ async fn a_block_that_begins_with_a_child_runs_on_its_parents_shard() {
         let trips = "SELECT sum(node_round_trips) FROM pg_stat_statements";
         let trips: f64 = run(&mut client, trips).await.unwrap().parse().unwrap();
         cluster.stop().await;
-        // Consensus takes one. The parent's read and three statements are remote about two times in three.
+        // Consensus takes one. Three statements are remote about two times in three, and the parent's read never.
         let mean = trips / f64::from(TENANTS);
-        assert!((2.8..4.5).contains(&mean), "{mean}");
+        assert!((2.4..3.4).contains(&mean), "{mean}");
     })
     .await;
 }

@@ -13,8 +13,8 @@ use sql_rows::strays::{self, Parent};
 use sql_rows::{Spans, row};
 use sql_values::stack::grow_stack;
 use sql_values::types::Datum;
-use txn::NodeId;
 use txn::db::{Access, Db, Leaseholders, TxnOptions};
+use txn::{NodeId, Timestamp};
 
 use super::bound_keys::{BoundKeys, new_entries};
 use crate::context::footprint::needs_values;
@@ -200,11 +200,16 @@ impl Destination {
     /// Reads the parent of the rows that the run inserts. Returns its shard, and its encoded tenant.
     pub async fn beside_parent(self, db: &Db) -> Option<(Destination, Vec<u8>)> {
         let (table, entry) = self.parent?;
-        let read = db.run(TxnOptions::default(), |txn| {
-            let entry = entry.clone();
-            Box::pin(async move { txn.read(entry, Access::Peek).await })
-        });
-        let value = read.await.ok()??;
+        let read = async |at: Option<Timestamp>| {
+            let mut txn = Box::new(db.begin(TxnOptions::default()));
+            at.into_iter().try_for_each(|ts| txn.look_back(ts)).ok()?;
+            txn.read(entry.clone(), Access::Peek).await.ok()?
+        };
+        // The tenant is only a guess, so any replica may answer. Only a new parent needs the leaseholder.
+        let value = match db.closed_here() {
+            Some(closed) if let Some(value) = read(Some(closed)).await => value,
+            _ => read(None).await?,
+        };
         let Parent { tenant, .. } = Parent::of(&table, (&entry, &value)).ok()?;
         let rows = row::index_span(table.place(), table.primary_id());
         let shard = row::span_in_slot(&rows, table.shards()?.of_tenant(&tenant));
