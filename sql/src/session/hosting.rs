@@ -48,6 +48,8 @@ pub struct Report {
     /// A transaction that came here by its first keys has needed another node's. Any other came here
     /// for outdated [`Layouts`].
     pub has_strayed: bool,
+    /// See [`Layouts::has_lease_moved`].
+    pub has_lease_moved: bool,
 }
 
 /// The state of a hosted session.
@@ -56,8 +58,9 @@ pub(super) struct Hosting {
     peer: Peer,
     /// The gateway has chosen this node by the keys of the transaction's first query.
     is_chosen_by_key: bool,
-    /// See [`Report`].
+    /// See [`Report`] for these two.
     has_strayed: bool,
+    has_lease_moved: bool,
     /// The gateway's warrant for a new transaction, until one takes its name.
     unused: Option<Warrant>,
     /// The running message is the last of its exchange, apart from a Sync.
@@ -98,6 +101,7 @@ impl Session {
             peer: Peer::default(),
             is_chosen_by_key: false,
             has_strayed: false,
+            has_lease_moved: false,
             unused: None,
             is_last_message: false,
             last_tag: None,
@@ -116,6 +120,7 @@ impl Session {
         let Some(mut hosting) = self.hosting.take() else { return Ok(false) };
         hosting.is_chosen_by_key = is_chosen_by_key;
         hosting.has_strayed = layouts.are_outdated(&self.engine);
+        hosting.has_lease_moved = layouts.has_lease_moved(&self.engine);
         let has_user_schema = changes.has_user_schema;
         let imported = self.import(changes, &mut hosting.peer);
         self.resources.user_schemas.adopt(&self.engine, self.settings.user(), has_user_schema);
@@ -164,9 +169,17 @@ impl Session {
         } else {
             draws = Draws::default();
         }
-        let has_strayed = hosting.has_strayed;
+        let Hosting { has_strayed, has_lease_moved, .. } = *hosting;
         self.hosting = Some(hosting);
-        Some(Report { changes, draws, started, checkpoint, has_committed, has_strayed })
+        Some(Report {
+            changes,
+            draws,
+            started,
+            checkpoint,
+            has_committed,
+            has_strayed,
+            has_lease_moved,
+        })
     }
 
     /// Gives the session back to its gateway. Returns its last statement.
@@ -187,7 +200,7 @@ impl Session {
         if hosting.unused.is_some() && Destination::is_writer(plan) {
             Warrant::require(&mut open.txn, hosting.gateway.clone(), &mut hosting.unused);
         }
-        if hosting.is_chosen_by_key && !hosting.has_strayed {
+        if hosting.is_chosen_by_key && !(hosting.has_strayed || hosting.has_lease_moved) {
             let db = &self.engine.db;
             let own = self.engine.env.node_id;
             let tenant = self.resources.tenant.get();

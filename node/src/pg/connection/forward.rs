@@ -81,6 +81,7 @@ where
                 return Box::pin(self.lose_host(away, exchange)).await;
             };
             let has_strayed = reply.report.as_ref().is_some_and(|it| it.has_strayed);
+            let has_lease_moved = reply.report.as_ref().is_some_and(|it| it.has_lease_moved);
             if let Some(holdings) = reply.report.as_mut().and_then(|it| it.changes.holdings.take())
             {
                 sql_of(&mut self.session).import_holdings(holdings);
@@ -93,6 +94,9 @@ where
                 self.import(changes, &mut away)?;
             }
             if let Some(query) = last_query {
+                if has_lease_moved {
+                    route.known.destination.layouts.find_lease(sql_of(&mut self.session).engine());
+                }
                 match &route.by_key {
                     Some(known) => known.note_block(has_strayed),
                     None if has_strayed => route.known.expire(),

@@ -243,6 +243,8 @@ pub(crate) struct Report {
     /// Set if the session goes back to its gateway, to its last statement.
     #[prost(string, optional, tag = "8")]
     pub last_query: Option<String>,
+    #[prost(bool, tag = "9")]
+    pub has_lease_moved: bool,
 }
 
 impl Report {
@@ -255,6 +257,7 @@ impl Report {
             checkpoint,
             has_committed,
             has_strayed,
+            has_lease_moved,
         } = session.report()?;
         let is_in_block = session.status() != TxnStatus::Idle;
         Some(Report {
@@ -265,6 +268,7 @@ impl Report {
             has_committed,
             is_in_block,
             has_strayed,
+            has_lease_moved,
             last_query: (!is_in_block).then(|| session.park()),
         })
     }

@@ -1,17 +1,18 @@
-//! A gateway's choice of a host follows the rows of a distributed database.
+//! A gateway's choice of a host follows leases, and the rows of a distributed database.
 
 use std::time::Duration;
 
 use jepsen_style_tests::sim::cluster::Cluster;
 use jepsen_style_tests::sim::settings::{Growth, NODES};
 use jepsen_style_tests::sim::wire_client::WireClient;
+use kv::ids::NodeId;
 use kv::store::StoreConfig;
 use tokio::time::sleep;
 
 use super::super::costs::plain_seed;
 use super::super::in_the_world;
 use super::super::shards::await_spread;
-use super::run;
+use super::{deal_leases, run};
 
 const TENANTS: u32 = 40;
 const SHARD_RANGES: usize = 8;
@@ -102,6 +103,37 @@ async fn a_block_that_begins_with_a_child_runs_on_its_parents_shard() {
         // Consensus takes one. Three statements are remote about two times in three, and the parent's read never.
         let mean = trips / f64::from(TENANTS);
         assert!((2.4..3.4).contains(&mean), "{mean}");
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gateway_without_a_replica_follows_the_lease() {
+    in_the_world(async {
+        let growth = Some(Growth::of_size(4, false));
+        let cluster = Box::pin(Cluster::start_with(plain_seed(), None, None, growth)).await;
+        sleep(Duration::from_secs(5)).await;
+        let mut admin = WireClient::open(&cluster, NODES[0]).await.unwrap();
+        let schema = format!(
+            "CREATE TABLE tickets (account int, id int, n int, PRIMARY KEY (account, id));
+            INSERT INTO tickets SELECT g, g, 0 FROM generate_series(1, {TENANTS}) g"
+        );
+        run(&mut admin, &schema).await;
+        let range = admin.query("SHOW RANGES FROM TABLE tickets").await.unwrap().rows.remove(0);
+        let replicas = range[5].clone().unwrap();
+        let (holders, others): (Vec<_>, Vec<_>) =
+            (1..=4).map(NodeId).partition(|id| replicas.contains(&id.0.to_string()));
+        let mut client = WireClient::open(&cluster, others[0]).await.unwrap();
+        run(&mut client, "SET default_transaction_isolation = 'read committed'").await;
+        let mut means = Vec::new();
+        for holder in holders {
+            deal_leases(&cluster, &[holder]).await;
+            update_all(&mut client).await;
+            means.push(update_all(&mut client).await);
+        }
+        cluster.stop().await;
+        // One round trip to the host, and one for consensus.
+        assert!(means.iter().all(|mean| (2.0..2.2).contains(mean)), "{means:?}");
     })
     .await;
 }

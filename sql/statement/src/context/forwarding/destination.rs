@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::database::DatabaseId;
@@ -28,11 +29,18 @@ const LARGE_TABLE_ROWS: u64 = 100_000;
 /// A schema change seldom rewrites only the later tables of a longer plan.
 const MAX_LAYOUTS: usize = 8;
 
-/// The tables of a plan, each with its version and with what decided where its rows lay.
+/// Another node's replica may have closed less time than this node's have.
+const CLOSING_MARGIN: Duration = Duration::from_secs(2);
+
+/// What a gateway's choice of a host has relied on.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Layouts {
+    /// The tables of a plan, each with its version and with what decided where its rows lay.
     #[prost(uint64, repeated, tag = "1")]
     numbers: Vec<u64>,
+    /// A key whose lease the host should have.
+    #[prost(bytes = "bytes", tag = "2")]
+    key: Bytes,
 }
 
 impl Layouts {
@@ -50,6 +58,20 @@ impl Layouts {
             let now = leased.as_ref().and_then(|it| it.relation()).map(|it| Layouts::of_table(it));
             now.is_some_and(|[_, new_version, new]| new_version > version && new != layout)
         })
+    }
+
+    /// True if this node lacks the lease for which it was chosen.
+    pub fn has_lease_moved(&self, engine: &SqlEngine) -> bool {
+        let span = self.key.clone()..row::after(&self.key);
+        engine.db.leaseholders(&span) != Leaseholders::One(engine.env.node_id)
+    }
+
+    /// Looks that lease up in the background. A gateway that forwards all its transactions and has no
+    /// replica of the range would otherwise never hear of the move.
+    pub fn find_lease(&self, engine: &SqlEngine) {
+        let (db, key) = (engine.db.clone(), self.key.clone());
+        let task = async move { drop(db.segment(key).await) };
+        engine.env.tasks.spawn("find lease", Box::pin(task));
     }
 }
 
@@ -143,12 +165,13 @@ impl Destination {
         let found = found.ok_or("the statement uses no table with a home")?;
         let tables = objects().filter_map(|object| object.relation()).filter(|it| it.is_stored());
         let numbers = tables.take(MAX_LAYOUTS).flat_map(|it| Layouts::of_table(it)).collect();
-        Ok(Destination { is_one_read, layouts: Layouts { numbers }, ..found })
+        let layouts = Layouts { numbers, ..found.layouts };
+        Ok(Destination { is_one_read, layouts, ..found })
     }
 
     fn of_spans(spans: Vec<Range<Bytes>>, writes: bool) -> Option<Destination> {
         let cover = spans.iter().cloned().reduce(|a, b| a.start.min(b.start)..a.end.max(b.end))?;
-        let layouts = Layouts::default();
+        let layouts = Layouts { numbers: Vec::new(), key: cover.start.clone() };
         Some(Destination { spans, cover, writes, is_one_read: false, layouts, parent: None })
     }
 
@@ -206,7 +229,7 @@ impl Destination {
             txn.read(entry.clone(), Access::Peek).await.ok()?
         };
         // The tenant is only a guess, so any replica may answer. Only a new parent needs the leaseholder.
-        let value = match db.closed_here() {
+        let value = match db.closed_here().map(|ts| ts.saturating_sub(CLOSING_MARGIN)) {
             Some(closed) if let Some(value) = read(Some(closed)).await => value,
             _ => read(None).await?,
         };
