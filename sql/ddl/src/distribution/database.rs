@@ -22,7 +22,7 @@ use txn::db::{TxnHandle, TxnOptions};
 
 use super::layout::{keeps_rows, relaid};
 use super::table::{of_database, start_job};
-use super::{alter_tenant, references};
+use super::{isolation, references};
 use crate::catalog::Catalog;
 use crate::change::{self, Done, Run, Table};
 use crate::columns::column_name;
@@ -36,7 +36,7 @@ impl Run for Distribute {
         let (mut wanted, tables) = resolve(cx, self).await?;
         let mut notices = Vec::new();
         if let Some((wanted, by)) = wanted.as_mut().zip(self.by.as_ref()) {
-            notices = alter_tenant::restore(cx, wanted, &by.isolated).await?;
+            notices = isolation::restore(cx, wanted, &by.isolated).await?;
             notices.extend(advice(wanted, self, &tables));
         }
         check_owns_moving(cx, wanted.as_ref(), &tables)?;

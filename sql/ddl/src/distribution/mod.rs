@@ -6,6 +6,7 @@
 
 mod alter_tenant;
 pub(crate) mod database;
+mod isolation;
 pub(crate) mod layout;
 mod references;
 pub(crate) mod table;
