@@ -247,7 +247,10 @@ impl Link {
                 return None;
             }
             Action::Continue => {
-                if let Some((warrant, answer)) = request.warrant.zip(state.commit.answer.take()) {
+                // A request for more output has no warrant, and may arrive after the commit has asked for one.
+                if let Some(warrant) = request.warrant
+                    && let Some(answer) = state.commit.answer.take()
+                {
                     // The statement may have been cancelled.
                     let _ = answer.send(warrant);
                 }
@@ -582,5 +585,27 @@ impl AsyncWrite for Pipe {
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::poll;
+
+    use super::*;
+    use crate::real::RealTime;
+
+    #[tokio::test]
+    async fn a_commit_waits_for_its_warrant_beyond_a_request_for_output() {
+        let clock = Clock::new(Arc::new(RealTime::new()), Duration::from_millis(500));
+        let link = Link::new(clock, Signals::default(), &Opening::default());
+        let resume =
+            |warrant| Request { action: Action::Continue.into(), warrant, ..Request::default() };
+        let mut granted = link.obtain(Warrant::default());
+        assert!(poll!(&mut granted).is_pending());
+        link.receive(resume(None));
+        assert!(poll!(&mut granted).is_pending());
+        link.receive(resume(Some(Warrant::default())));
+        assert_eq!(granted.await, Some(Warrant::default()));
     }
 }
