@@ -272,7 +272,7 @@ impl Leases {
         &self.ids
     }
 
-    pub(crate) fn env(&self) -> &Env {
+    pub fn env(&self) -> &Env {
         &self.claims.env
     }
 

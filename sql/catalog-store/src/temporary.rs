@@ -9,10 +9,10 @@
 //! - TEMPORARY-2. A transaction that creates an object there reads the schema's name and commits
 //!   before the heartbeat expires, so no object appears in a removed schema. If its snapshot
 //!   predates the schema, it reads the cutoff key instead, which only the removal writes.
-//! - TEMPORARY-3. Its relations count against the login role's share of the node. Drops and rollbacks
-//!   are not tracked, so the schema is counted again whenever its holding has doubled.
+//! - TEMPORARY-3. Its relations count against the login role's share of the client's node. Drops and
+//!   rollbacks are not tracked, so the schema is counted again whenever its holding has doubled.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use sql_catalog::descriptor::database::{ClusterId, DatabaseId};
@@ -53,8 +53,10 @@ pub struct TemporarySchema {
     deadline: CommitDeadline,
     /// A timestamp at which the schema exists.
     born: Timestamp,
-    /// Covers its relations, with the amount at which they are counted again (TEMPORARY-3).
-    held: Mutex<Option<(Holding, u64)>>,
+    /// The number of its relations, and the number at which they are counted again (TEMPORARY-3).
+    counted: Mutex<(u64, u64)>,
+    /// Covers them, on the gateway.
+    held: Mutex<Option<Holding>>,
 }
 
 impl TemporarySchema {
@@ -87,9 +89,9 @@ impl TemporarySchema {
         deadline: CommitDeadline,
     ) -> TemporarySchema {
         let name = format!("{TEMPORARY_PREFIX}{oid}").into();
-        let held = Mutex::default();
+        let (counted, held) = (Mutex::new((0, COUNT_INTERVAL)), Mutex::default());
         let leases = leases.clone();
-        TemporarySchema { leases, database, name, oid, claim: None, deadline, born, held }
+        TemporarySchema { leases, database, name, oid, claim: None, deadline, born, counted, held }
     }
 
     /// Returns a timestamp at which the schema exists.
@@ -114,7 +116,7 @@ impl TemporarySchema {
 
     /// Returns false if the heartbeat expired, in which case the schema will be removed.
     pub fn is_alive(&self) -> bool {
-        self.claim.as_ref().is_none_or(|claim| claim.is_alive())
+        self.leases.env().clock.now() < self.deadline.get()
     }
 
     /// Makes `txn` depend on the schema's existence before it creates an object there
@@ -131,21 +133,34 @@ impl TemporarySchema {
         Ok(())
     }
 
-    /// Charges a relation that `txn` is about to create, or fails with 54000 (TEMPORARY-3).
+    /// Returns a bound on the number of its relations, unless a count is due (TEMPORARY-3).
+    pub fn estimate(&self) -> Option<u64> {
+        let (count, due) = *lock(&self.counted);
+        (count < due).then_some(count)
+    }
+
+    /// Counts its relations.
     #[txn::boxed]
-    pub async fn count_new(&self, txn: &mut TxnHandle, share: &Share) -> SqlResult<()> {
-        let hold = |counted: Option<u64>| {
-            let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
-            let (holding, due) = held.get_or_insert_with(|| (share.holding(), COUNT_INTERVAL));
-            *due = counted.map_or(*due, |count| 2 * count + COUNT_INTERVAL);
-            let count = counted.unwrap_or(holding.amount());
-            count < *due && holding.set(count + 1).is_ok()
-        };
-        if hold(None) || hold(Some(relations(txn, self.database, &self.name).await?.len() as u64)) {
-            return Ok(());
-        }
-        let text = format!("this node's sessions have {} temporary tables", share.capacity());
-        Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text).hint("Drop some of them."))
+    pub async fn count(&self, txn: &mut TxnHandle) -> SqlResult<u64> {
+        let count = relations(txn, self.database, &self.name).await?.len() as u64;
+        *lock(&self.counted) = (count, 2 * count + COUNT_INTERVAL);
+        Ok(count)
+    }
+
+    /// Notes that it gets another relation.
+    pub fn count_one_more(&self) {
+        lock(&self.counted).0 += 1;
+    }
+
+    /// Notes that another node may have created relations.
+    pub fn forget_count(&self) {
+        *lock(&self.counted) = (0, 0);
+    }
+
+    /// Charges `share` for this many relations. Returns false if it lacks the room.
+    pub fn hold(&self, share: &Share, count: u64) -> bool {
+        debug_assert!(self.claim.is_some(), "a host's copy of a session may end before the schema");
+        lock(&self.held).get_or_insert_with(|| share.holding()).set(count).is_ok()
     }
 }
 
@@ -155,6 +170,10 @@ impl Drop for TemporarySchema {
         let cleanup = remove(self.leases.clone(), self.database, self.oid, Some(claim.owner));
         self.leases.claims.clean_up(Kind::TEMPORARY_SCHEMA, Box::pin(cleanup));
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Removes a schema and its objects if `owner` matches or, given `None`, if it has expired.

@@ -150,7 +150,7 @@ async fn enter_temporary(cx: &mut CatalogEditor<'_>) -> SqlResult<String> {
     let schema = schema.ok_or_else(|| SqlError::internal("missing temporary schema"))?;
     cx.open.uses_temporary = true;
     schema.enter(&mut cx.open.txn).await?;
-    schema.count_new(&mut cx.open.txn, &cx.session.engine.limits.temporary_tables).await?;
+    cx.session.resources.count_temporary(cx.session.engine, schema, &mut cx.open.txn).await?;
     Ok(schema.name().to_string())
 }
 

@@ -23,6 +23,7 @@ impl Session {
             Callback::Lock(_)
             | Callback::Listen(_)
             | Callback::Temporary(_)
+            | Callback::Relations(_)
             | Callback::Cursor(_) => false,
         }
     }
@@ -57,6 +58,11 @@ impl Session {
                 self.settings.set_temporary(Some(schema.name().clone()));
                 let schema = self.temporary.insert(schema);
                 return Ok([schema.oid().into(), schema.born().raw()]);
+            }
+            Callback::Relations(count) => {
+                let share = &engine.limits.temporary_tables;
+                let is_held = self.temporary.as_ref().is_some_and(|it| it.hold(share, count));
+                return Ok([is_held.into(), 0]);
             }
             Callback::Cursor(part) => self.portals.arrivals.add(*part, &self.memory)?,
             Callback::Effect(_) => {}

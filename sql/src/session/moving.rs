@@ -11,9 +11,9 @@ use std::sync::{Arc, PoisonError};
 
 use sql_parse::Statement;
 use sql_settings::settings::SettingsEpoch;
-use sql_statement::context::forwarding::{Block, Changes, Holdings, Identity};
+use sql_statement::context::forwarding::{Block, Changes, Holdings, Identity, MovedSchema};
 use sql_statement::context::sequences::UsedSequences;
-use sql_statement::context::transaction::State;
+use sql_statement::context::transaction::{OpenTxn, State};
 use sql_statement::engine::SqlEngine;
 use sql_values::error::SqlResult;
 
@@ -27,6 +27,8 @@ pub struct Peer {
     settings: Option<SettingsEpoch>,
     statements: KnownStatements,
     sequences: UsedSequences,
+    /// This node's number for the temporary objects that it has.
+    shadows: Option<u64>,
 }
 
 impl Session {
@@ -42,6 +44,7 @@ impl Session {
             // `Identity` or `Changes` has these.
             client: _,
             statements: _,
+            temporary: _,
             // Each node has its own accounts, statistics and caches.
             engine: _,
             audit: _,
@@ -74,7 +77,6 @@ impl Session {
             settings,
             defaults,
             resources,
-            temporary,
             portals,
             slots,
             replication,
@@ -83,7 +85,6 @@ impl Session {
         resources.must_stay()
             || defaults.is_pending()
             || settings.present().faults.is_some()
-            || temporary.is_some()
             || portals.values().any(|portal| portal.hold)
             || slots.changes() > 0
             || replication.is_some()
@@ -91,7 +92,7 @@ impl Session {
     }
 
     /// Returns the open block, if it can begin again on another node.
-    pub(super) fn movable_block(&self) -> Option<Block> {
+    pub(super) fn movable_block(&self) -> Option<&OpenTxn> {
         let State::Open(open) = &self.state else { return None };
         // Drivers run BEGIN in the unnamed portal, and leave that open.
         let are_done = self.portals.iter().all(|(name, portal)| {
@@ -104,7 +105,7 @@ impl Session {
             && !has_tables
             && self.schema_locks.is_empty()
             && !self.resources.transaction_id.is_assigned();
-        is_blank.then(|| Block::of(open, &self.settings))?
+        (is_blank && Block::can_move(open)).then_some(open)
     }
 
     /// True if the next statement may run on another node (MOVING-2).
@@ -124,16 +125,18 @@ impl Session {
         let cursors: BTreeMap<_, _> = self.portals.positions(is_committing).collect();
         let unreported = self.defaults.unreported.iter().cloned();
         let has_settings = peer.settings.as_ref() == Some(&self.settings.present().epoch);
+        let has_objects = peer.shadows == Some(self.settings.present().shadows);
         let seed = *self.resources.generator.lock().unwrap_or_else(PoisonError::into_inner);
         let mut changes = Changes {
             settings: if has_settings { Vec::new() } else { self.settings.export() },
             sequences: Some(self.resources.sequences.export()).filter(|it| *it != peer.sequences),
             seed: seed.into_iter().flatten().collect(),
-            block: self.movable_block(),
+            block: self.movable_block().map(Block::of),
             holdings: Some(self.resources.holdings(cursors)),
             first_runs: self.resources.first_runs.export(),
             unreported: unreported.flat_map(<[String; 2]>::from).collect(),
             tenant: self.resources.tenant.get(),
+            temporary: self.temporary.as_ref().filter(|_| !has_objects).map(MovedSchema::of),
             ..Changes::default()
         };
         self.statements.export(&peer.statements, &mut changes);
@@ -152,6 +155,7 @@ impl Session {
 
     fn note_known(&self, peer: &mut Peer) {
         peer.settings = Some(self.settings.present().epoch.clone());
+        peer.shadows = Some(self.settings.present().shadows);
         self.statements.note_known(&mut peer.statements);
     }
 
@@ -169,9 +173,11 @@ impl Session {
             first_runs,
             unreported,
             tenant,
+            temporary,
             has_user_schema: _,
         } = changes;
         self.resources.tenant.set(tenant);
+        temporary.into_iter().for_each(|schema| self.import_temporary(schema));
         holdings.into_iter().for_each(|holdings| self.import_holdings(holdings));
         self.resources.first_runs.import(first_runs);
         let unreported = unreported.as_chunks::<2>().0.iter().cloned();
@@ -190,6 +196,24 @@ impl Session {
         self.replace_block(block.as_ref())?;
         self.note_known(peer);
         Ok(has_settings)
+    }
+
+    fn import_temporary(&mut self, moved: MovedSchema) {
+        if self.temporary.as_ref().is_none_or(|own| own.oid() != moved.oid)
+            && let Some(schema) = self.resources.borrow_temporary(&self.engine, moved)
+        {
+            self.settings.set_temporary(Some(schema.name().clone()));
+            self.temporary = Some(schema);
+        }
+        self.forget_temporary_objects();
+    }
+
+    /// Notes that another node may have changed the objects of the temporary schema.
+    pub(super) fn forget_temporary_objects(&mut self) {
+        let Some(schema) = &self.temporary else { return };
+        schema.forget_count();
+        // This node's plan cache may outlast a copy of the session, and with it any counter.
+        self.settings.set_shadows(self.engine.leases.env().rng.next_u64());
     }
 
     /// Applies that part of a host's changes. The caller must then [`Session::release_uncounted`].
@@ -226,20 +250,17 @@ impl Session {
     }
 
     /// Leaves the session to a host, after [`Session::may_leave`]. Returns the state that it lacks.
-    pub fn leave(&mut self, peer: &mut Peer) -> Changes {
+    pub fn leave(&mut self, peer: &mut Peer) -> SqlResult<Changes> {
         let has_user_schema = self.resources.user_schemas.known(self.settings.user());
         let changes = Changes { has_user_schema, ..self.export(peer) };
         // A Parse message may have taken leases, for which the block's own DDL would wait.
-        self.replace_block(changes.block.as_ref()).expect("this block has had these savepoints");
+        self.replace_block(changes.block.as_ref())?;
         self.client.activity.iter().for_each(|entry| entry.set_away(true));
-        changes
+        Ok(changes)
     }
 
     /// Takes the session back from its host. `query` is its last statement there.
     pub fn come_back(&mut self, query: &str) {
-        if self.temporary.is_some() {
-            self.settings.note_shadows();
-        }
         if let Some(entry) = &self.client.activity {
             entry.begin(self.engine.now(), query, None, &self.settings.present().application);
             entry.set_away(false);

@@ -26,6 +26,7 @@ impl Session {
         self.resources.sequences.forget_cached();
         self.resources.listening.end(false);
         self.portals.arrivals.forget_unreported();
+        self.forget_temporary_objects();
     }
 
     /// Ends the transaction that a lost host was running. Returns the parameters to report.

@@ -137,7 +137,7 @@ async fn a_savepoint_takes_no_snapshot() {
     let node = engine(&LocalCluster::new());
     let (mut reader, mut writer) = (session(&node), session(&node));
     ok(&mut writer, "create table t (a int primary key)").await;
-    ok(&mut reader, &format!("{BEGIN}; savepoint a; savepoint b")).await;
+    ok(&mut reader, &format!("{BEGIN}; savepoint a; savepoint b; rollback to b; release b")).await;
     for value in 1..=2 {
         pause(2_000).await;
         ok(&mut writer, &format!("insert into t values ({value})")).await;

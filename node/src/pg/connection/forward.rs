@@ -53,7 +53,7 @@ where
             .then(|| Box::new(Opening::new(session, &*forwarding.client, mirror.key.clone())));
         let is_in_block = session.status() != TxnStatus::Idle;
         let Trips { nodes: node_trips, regions: region_trips } = session.trips_of_locating();
-        let changes = session.leave(&mut mirror.peer);
+        let changes = session.leave(&mut mirror.peer).map_err(End::Fatal)?;
         forwarding.lacks_user_schema = changes.has_user_schema.is_none();
         mirror.guarantor = session.guarantor(None);
         let changes = Some(Box::new(changes));

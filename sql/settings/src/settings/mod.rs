@@ -113,7 +113,7 @@ pub struct Settings {
 }
 
 /// A savepoint's copy of the settings.
-#[derive(PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Saved {
     session: Values,
     local: Values,
@@ -398,7 +398,12 @@ impl Settings {
 
     /// Records a change to the temporary schema's contents.
     pub fn note_shadows(&mut self) {
-        self.present_mut().shadows += 1;
+        self.set_shadows(self.present.shadows.wrapping_add(1));
+    }
+
+    /// Records such a change under a number that no earlier contents have had.
+    pub fn set_shadows(&mut self, number: u64) {
+        self.present_mut().shadows = number;
     }
 
     /// RESET ALL.

@@ -7,7 +7,7 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::DatabaseLocale;
 
 use super::values::{Value, Values};
-use super::{Settings, fixed, stored};
+use super::{Saved, Settings, fixed, stored};
 
 /// The layers of assigned values.
 const SESSION: &str = "session";
@@ -27,6 +27,25 @@ const HAS_BEFORE: &str = "before";
 const HAS_SCHEMA: &str = "schema";
 const LACKS_SCHEMA: &str = "no schema";
 const ALLOWS_FAULTS: &str = "faults";
+
+fn export_layer(layer: &str, values: &Values, all: &mut Vec<String>) {
+    for (name, value) in values {
+        all.extend([layer, name, value.text()].map(str::to_owned));
+        if let Some(role) = value.role() {
+            all.extend([ROLE_ID.to_owned(), String::new(), role.to_string()]);
+        }
+    }
+}
+
+impl Saved {
+    /// Returns its entries, as [`Settings::export`] does.
+    pub fn export(&self) -> Vec<String> {
+        let mut all = Vec::new();
+        export_layer(SESSION, &self.session, &mut all);
+        export_layer(LOCAL, &self.local, &mut all);
+        all
+    }
+}
 
 impl Settings {
     /// Makes `lc_collate` and `lc_ctype` show a database's locale.
@@ -63,13 +82,6 @@ impl Settings {
         node.iter().for_each(|(name, value)| add([NODE, name, value]));
         start.iter().for_each(|(name, value)| add([START, name, value]));
         sources.iter().for_each(|(name, value)| add([SOURCE, name, value]));
-        let layers = [(SESSION, Some(session)), (LOCAL, Some(local)), (BEFORE, before.as_ref())];
-        for (layer, values) in layers {
-            for (name, value) in values.into_iter().flatten() {
-                add([layer, name, value.text()]);
-                value.role().iter().for_each(|role| add([ROLE_ID, "", &role.to_string()]));
-            }
-        }
         let flags = [
             (HAS_FIXED_VERSION, *has_fixed_version),
             (HAS_BEFORE, before.is_some()),
@@ -78,11 +90,32 @@ impl Settings {
             (ALLOWS_FAULTS, *allows_faults),
         ];
         flags.into_iter().filter(|(_, is_set)| *is_set).for_each(|(name, _)| add([FLAG, name, ""]));
+        export_layer(SESSION, session, &mut all);
+        export_layer(LOCAL, local, &mut all);
+        before.iter().for_each(|values| export_layer(BEFORE, values, &mut all));
         all
+    }
+
+    /// Returns the settings of [`Saved::export`].
+    pub fn import_saved(&self, exported: &[String]) -> SqlResult<Saved> {
+        let (Settings { session, local, .. }, _) = self.decode(exported.to_vec())?;
+        Ok(Saved { session, local })
     }
 
     /// Replaces all settings by those of [`Settings::export`]. After an error they are unchanged.
     pub fn import(&mut self, exported: Vec<String>) -> SqlResult<()> {
+        let (mut new, has_schema) = self.decode(exported)?;
+        // The temporary schema is no setting, and moves apart from them.
+        new.present.temporary.clone_from(&self.present.temporary);
+        new.present.shadows = self.present.shadows;
+        new.derive();
+        new.set_schema_of_user(has_schema);
+        *self = new;
+        Ok(())
+    }
+
+    /// Returns the exported entries, without what derives from them, and whether the schema `$user` exists.
+    fn decode(&self, exported: Vec<String>) -> SqlResult<(Settings, Option<bool>)> {
         let unknown = || SqlError::internal("another node has sent an unknown kind of setting");
         let mut new = Settings { memory: self.memory.clone(), ..Settings::default() };
         let mut cluster = BTreeMap::new();
@@ -119,12 +152,6 @@ impl Settings {
             }
         }
         (new.cluster, new.node) = (Arc::new(cluster), Arc::new(node));
-        // The temporary schema is no setting, and stays with the session's gateway.
-        new.present.temporary.clone_from(&self.present.temporary);
-        new.present.shadows = self.present.shadows;
-        new.derive();
-        new.set_schema_of_user(has_schema);
-        *self = new;
-        Ok(())
+        Ok((new, has_schema))
     }
 }

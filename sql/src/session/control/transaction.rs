@@ -157,14 +157,18 @@ impl Run for RollbackTo {
 impl Run for Savepoint {
     async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
         let saved = session.settings.save();
-        session.block("SAVEPOINT")?.savepoint(&self.0, saved)?;
+        let open = session.block("SAVEPOINT")?;
+        open.savepoint(&self.0, saved)?;
+        open.savepoint_statements += 1;
         Ok("SAVEPOINT".into())
     }
 }
 
 impl Run for Release {
     async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
-        let savepoint = session.block("RELEASE SAVEPOINT")?.release(&self.0)?;
+        let open = session.block("RELEASE SAVEPOINT")?;
+        let savepoint = open.release(&self.0)?;
+        open.savepoint_statements += 1;
         session.portals.release(savepoint);
         session.resources.advisory.release(savepoint);
         Ok("RELEASE".into())
@@ -295,7 +299,11 @@ async fn rollback_to(
             return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
         }
         State::Open(_) | State::Idle => {
-            session.block("ROLLBACK TO SAVEPOINT")?.rollback_to(name).await?
+            let open = session.block("ROLLBACK TO SAVEPOINT")?;
+            let savepoint = open.rollback_to(name).await?;
+            // In a failed block it counts for the failed statement, which may have taken the snapshot.
+            open.savepoint_statements += 1;
+            savepoint
         }
     };
     session.portals.roll_back(savepoint);

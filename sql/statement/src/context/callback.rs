@@ -57,6 +57,9 @@ pub enum Callback {
     /// Announces an [`Effect`].
     #[prost(enumeration = "Effect", tag = "7")]
     Effect(i32),
+    /// Charges the role for this many temporary relations. The answer is 1, or 0 if that is too many.
+    #[prost(uint64, tag = "8")]
+    Relations(u64),
 }
 
 /// An effect that no rollback undoes, and that must not happen twice (FORWARDING-5).
@@ -78,7 +81,7 @@ pub struct NumberedCallback {
     #[prost(uint64, tag = "1")]
     pub number: u64,
     /// Absent if the host still waits for the answer.
-    #[prost(oneof = "Callback", tags = "2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "Callback", tags = "2, 3, 4, 5, 6, 7, 8")]
     pub callback: Option<Callback>,
 }
 

@@ -128,6 +128,8 @@ pub struct OpenTxn {
     pub(crate) restarts: u32,
     /// Statements that have run in it.
     pub statements: usize,
+    /// Those of them that only concern savepoints.
+    pub savepoint_statements: usize,
     /// Settings that `set_config` asked for.
     pub assignments: Assignments,
     /// The call stack and cursors of functions.
@@ -259,6 +261,7 @@ impl OpenTxn {
             copy_clock: i64::MIN,
             restarts,
             statements: 0,
+            savepoint_statements: 0,
             assignments: parts.assignments.take().unwrap_or_default(),
             call_state: parts.call_state.take().unwrap_or_default(),
             alone: false,
@@ -610,6 +613,7 @@ impl OpenTxn {
             started: _,
             restarts: _,
             statements: _,
+            savepoint_statements: _,
             alone: _,
             savepoints: _,
             past: _,

@@ -79,6 +79,60 @@ async fn lasting_state_survives_its_host_before_and_after_the_commit() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_host_sees_the_temporary_tables_that_each_node_has_made() {
+    in_the_world(async {
+        let world = World::start().await;
+        let mut client = world.client_for(READ).await;
+        let permanent = value(&mut client, READ).await;
+        // The pause ends the host's copy of the session, but not its cached plans.
+        for pause in [0, 90, 0, 90] {
+            run(&mut client, "CREATE TEMP TABLE account AS SELECT 1 AS id, -7 AS n").await;
+            sleep(Duration::from_secs(pause)).await;
+            begin(&world, &mut client).await;
+            assert_eq!(value(&mut client, READ).await, "-7");
+            run(&mut client, "ALTER TABLE account RENAME TO other").await;
+            assert_eq!(value(&mut client, READ).await, permanent);
+            run(&mut client, "COMMIT").await;
+            run(&mut client, "SET remote_execution = off").await;
+            assert_eq!(value(&mut client, READ).await, permanent);
+            run(&mut client, "DROP TABLE other; RESET remote_execution").await;
+        }
+        world.cluster.stop().await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn savepoints_keep_their_settings_on_a_host() {
+    in_the_world(async {
+        let world = World::start().await;
+        let mut client = world.client_for(READ).await;
+        for statement in [
+            "BEGIN",
+            "SET LOCAL app.x = 'outer'",
+            "SAVEPOINT gone",
+            "RELEASE gone",
+            "SAVEPOINT s",
+            "SET LOCAL app.x = 'inner'",
+            "SET TRANSACTION READ ONLY",
+            "SAVEPOINT t",
+            "ROLLBACK TO t",
+            READ,
+        ] {
+            run(&mut client, statement).await;
+        }
+        assert_eq!(host_of(&mut client).await, Some(world.host));
+        let shown = "SELECT current_setting('app.x') || current_setting('transaction_read_only')";
+        for (name, expected) in [("t", "inneron"), ("s", "outeroff")] {
+            run(&mut client, &format!("ROLLBACK TO {name}")).await;
+            assert_eq!(value(&mut client, shown).await, expected);
+        }
+        world.cluster.stop().await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_session_with_a_lock_and_a_channel_is_forwarded() {
     in_the_world(async {
         let world = World::start().await;

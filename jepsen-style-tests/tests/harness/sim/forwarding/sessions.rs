@@ -56,6 +56,9 @@ const CONTROL: &[&str] = &[
     "BEGIN ISOLATION LEVEL READ COMMITTED",
     "BEGIN READ ONLY",
     "BEGIN; SAVEPOINT s",
+    "BEGIN; SET LOCAL app.x = 'outer'; SAVEPOINT s; SET LOCAL app.x = 'inner'; SAVEPOINT t",
+    "BEGIN; SAVEPOINT s; SET TRANSACTION READ ONLY",
+    "RELEASE s",
     "COMMIT",
     "COMMIT",
     "COMMIT",
@@ -119,6 +122,10 @@ const LASTING: &[&str] = &[
     "SELECT pg_listening_channels()",
     "CREATE TEMP TABLE mine AS SELECT 1 AS one",
     "SELECT one + 0 FROM mine",
+    "CREATE TEMP TABLE account AS SELECT * FROM public.account WHERE id = 1",
+    "DROP TABLE pg_temp.account",
+    "CREATE TEMP TABLE passing (n int) ON COMMIT DELETE ROWS",
+    "INSERT INTO passing SELECT count(*) FROM passing RETURNING n",
     "DISCARD ALL",
 ];
 

@@ -27,17 +27,14 @@ async fn compare(tables: &str, statements: &[&str], contents: &str) -> String {
             run(&mut observer, tables).await;
             let mut client =
                 if is_hosted { hosted(&world).await } else { world.open(world.host).await };
-            // A session stays on its gateway once it has committed a temporary table.
-            let mut stays = false;
             for statement in statements {
                 run(&mut client, if in_block { "begin" } else { "" }).await;
                 let found = client.query(statement).await.unwrap();
                 if in_block && found.error.is_none() {
-                    assert_eq!(host_of(&mut client).await.is_none(), stays, "{statement}");
+                    assert!(host_of(&mut client).await.is_some(), "{statement}");
                 }
                 let ended = client.query(if in_block { "commit" } else { "" }).await.unwrap();
                 let result = found.error.or(ended.error).map_or(Ok((found.rows, found.done)), Err);
-                stays |= statement.starts_with("create temp") && result.is_ok();
                 history.push((statement, result, observer.query(contents).await.unwrap().rows));
             }
             world.cluster.stop().await;
@@ -266,6 +263,12 @@ async fn temporary_objects_hide_tables_on_both_nodes() {
         increment,
         "select (current_schemas(true))[1] = pg_my_temp_schema()::regnamespace::text from t",
         "create temp table t as select 1 k, 7 v",
+        increment,
+        "alter table t rename to hidden",
+        increment,
+        "alter table hidden rename to t",
+        increment,
+        "discard temp",
         increment,
     ];
     assert_eq!(compare("", &statements, "table t").await, "");

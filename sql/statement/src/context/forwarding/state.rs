@@ -4,33 +4,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::database::{Database, DatabaseId};
-use sql_catalog_store::temporary::TemporarySchema;
-use sql_parse::IsolationLevel;
-use sql_settings::settings::{Modes, Settings};
 use sql_values::error::SqlResult;
 use sql_values::types::DatabaseLocale;
-use txn::Timestamp;
-use txn::db::Checkpoint;
 
+use super::{Block, MovedSchema};
 use crate::clock_literals::MovedRun;
 use crate::context::callback::{Callback, Callbacks, Effect, MovedLock};
 use crate::context::roles::authority::LoginIdentity;
 use crate::context::sequences::UsedSequences;
-use crate::context::spare::SpareTxn;
-use crate::context::transaction::OpenTxn;
 use crate::context::{Guest, SessionContext, SessionResources};
 use crate::engine::SqlEngine;
 
 /// A session with more locks, channels and first runs stays on its gateway. Each report lists them all.
 const MAX_LISTED: usize = 256;
-
-/// The isolation levels, by their codes.
-const LEVELS: [IsolationLevel; 4] = [
-    IsolationLevel::Serializable,
-    IsolationLevel::RepeatableRead,
-    IsolationLevel::ReadCommitted,
-    IsolationLevel::ReadUncommitted,
-];
 
 /// The part of a session that never changes. The gateway has authenticated and admitted the client.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -134,6 +120,9 @@ pub struct Changes {
     /// The encoded tenant of the row that the session has used last.
     #[prost(bytes = "vec", tag = "11")]
     pub tenant: Vec<u8>,
+    /// The temporary schema, if it is new or its objects have changed.
+    #[prost(message, optional, tag = "12")]
+    pub temporary: Option<MovedSchema>,
 }
 
 /// What the gateway must hold for the session (CALLBACK-1). No replay changes it.
@@ -183,68 +172,6 @@ pub struct MovedStatement {
     pub literal_style: u64,
 }
 
-/// A transaction block on which no later statement depends, except for these fields.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct Block {
-    #[prost(uint32, tag = "1")]
-    level: u32,
-    #[prost(bool, tag = "2")]
-    read_only: bool,
-    #[prost(bool, tag = "3")]
-    deferrable: bool,
-    #[prost(int64, tag = "4")]
-    started: i64,
-    #[prost(bool, tag = "5")]
-    has_statements: bool,
-    #[prost(string, repeated, tag = "6")]
-    savepoints: Vec<String>,
-}
-
-impl Block {
-    /// Describes a block that has no snapshot, locks, writes or work for its commit.
-    pub fn of(open: &OpenTxn, settings: &Settings) -> Option<Block> {
-        let (defers_all, defers) = open.constraints.modes();
-        let is_blank = open.explicit
-            && (open.has_only_savepoints() || open.is_read_committed())
-            && open.txn.writes().has_only_read
-            && !(open.txn.writes().has_writes || Checkpoint::of(&open.txn).is_shared)
-            && open.past().is_none()
-            && !open.has_pending_work()
-            && defers_all.is_none()
-            && defers.is_empty()
-            && open.call_state.lock().large_objects.is_empty();
-        let savepoints = is_blank.then(|| open.repeatable_savepoints(|| settings.save()))??;
-        Some(Block {
-            savepoints,
-            level: LEVELS.iter().position(|it| *it == open.isolation).unwrap_or(0) as u32,
-            read_only: open.read_only,
-            deferrable: open.deferrable,
-            started: open.started,
-            has_statements: open.statements > 0,
-        })
-    }
-
-    /// Opens the block on this node.
-    pub fn open(
-        &self,
-        engine: &Arc<SqlEngine>,
-        spare: &mut SpareTxn,
-        settings: &Settings,
-    ) -> SqlResult<Box<OpenTxn>> {
-        let isolation = LEVELS[self.level as usize % LEVELS.len()];
-        let modes = Modes { read_only: self.read_only, isolation, deferrable: self.deferrable };
-        let mut open = spare.begin(engine, modes, self.started);
-        open.explicit = true;
-        for name in &self.savepoints {
-            open.savepoint(name, settings.save())?;
-            open.statements += 1;
-        }
-        open.statements = open.statements.max(self.has_statements.into());
-        open.rest();
-        Ok(open)
-    }
-}
-
 impl SessionResources {
     /// Makes these the resources of another node's client.
     pub fn serve(&mut self, identity: &Identity, gateway: Arc<dyn Callbacks>) {
@@ -263,24 +190,6 @@ impl SessionResources {
     pub async fn announce_effect(&self, effect: Effect) -> SqlResult<()> {
         let Some(gateway) = self.gateway() else { return Ok(()) };
         gateway.call(Callback::Effect(effect.into())).await.map(drop)
-    }
-
-    /// Creates the session's temporary schema, on its gateway (CALLBACK-1).
-    #[txn::boxed]
-    pub async fn create_temporary(
-        &self,
-        engine: &SqlEngine,
-        oid: u32,
-    ) -> SqlResult<TemporarySchema> {
-        let leases = &engine.leases;
-        let database = engine.database;
-        let Some(gateway) = self.gateway() else {
-            return TemporarySchema::create(leases, database, oid).await;
-        };
-        let [oid, born] = gateway.call(Callback::Temporary(oid)).await?;
-        let born = Timestamp::from_raw(born);
-        let deadline = gateway.guarantees().temporary.clone();
-        Ok(TemporarySchema::of_gateway(leases, database, oid as u32, born, deadline))
     }
 
     /// Returns the session's locks and channels, with these positions of its held cursors.

@@ -95,22 +95,15 @@ impl OpenTxn {
         })
     }
 
-    /// True if every statement so far has made one of the present savepoints. As in PostgreSQL, such a
-    /// block has taken no snapshot.
+    /// True if every statement so far has only set, released or restored a savepoint. As in PostgreSQL,
+    /// such a block has taken no snapshot.
     pub fn has_only_savepoints(&self) -> bool {
-        self.statements == self.savepoints.len()
+        self.statements == self.savepoint_statements
     }
 
-    /// Returns the names of the savepoints, if setting them again now would give the same ones.
-    pub(in crate::context) fn repeatable_savepoints(
-        &self,
-        settings: impl Fn() -> Saved,
-    ) -> Option<Vec<String>> {
-        let name = |mark: &Mark| {
-            let is_same = mark.read_only == self.read_only && *mark.settings == settings();
-            (self.has_only_savepoints() && is_same).then(|| mark.name.clone())
-        };
-        self.savepoints.iter().map(name).collect()
+    /// Returns each savepoint's name, whether the block was read-only then, and its settings.
+    pub(in crate::context) fn savepoints(&self) -> impl Iterator<Item = (&str, bool, &Arc<Saved>)> {
+        self.savepoints.iter().map(|mark| (&*mark.name, mark.read_only, &mark.settings))
     }
 
     /// How many savepoints there are.
