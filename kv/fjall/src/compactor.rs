@@ -56,6 +56,10 @@ const L0_RUNS_PATIENT: usize = 18;
 const BACKLOG: f64 = 8.0;
 /// Compactions count as hung if none has finished or read an entry for this long.
 const HUNG_AFTER: Duration = Duration::from_secs(600);
+/// Beside a statement, a compaction gets a quarter of a core. With less, readers that fill all cores
+/// could hold it up until writes stall.
+#[cfg(target_os = "linux")]
+const NICENESS: i32 = 5;
 
 /// The strategy with the limits of [`IDLE`].
 pub(crate) fn idle_strategy() -> Arc<Leveled> {
@@ -214,6 +218,9 @@ impl Drop for Compactor {
 
 impl Shared {
     fn run(&self) {
+        // Elsewhere the call would apply to the whole process. If it fails, statements are only slower.
+        #[cfg(target_os = "linux")]
+        let _ = rustix::process::nice(NICENESS);
         thread::park_timeout(POLL);
         while !self.is_stopped.load(Ordering::SeqCst) {
             if self.suspects.blocks_compaction() {

@@ -272,6 +272,7 @@ impl Leases {
         &self.ids
     }
 
+    /// Returns the node's environment, whose random numbers no session records.
     pub fn env(&self) -> &Env {
         &self.claims.env
     }

@@ -29,7 +29,7 @@ use sql_values::memory::Pool;
 use sql_values::types::{Bound, Datum, Network, Range as RangeValue, TextFormat};
 use txn::db::{
     Access, Flush, Isolation, LockStrength, OuterReads, OwnWrites, RowLock, TentativeLocks,
-    TxnHandle, Validate, WaitPolicy, Writers,
+    TxnError, TxnHandle, Validate, WaitPolicy, Writers,
 };
 
 use crate::pending::Pending;
@@ -100,8 +100,13 @@ impl ExclusionCheck<'_> {
         }
         let txn = &mut *txn.with(OwnWrites::ALL);
         let unlocked = txn.savepoint().or_sql()?;
-        self.lock(&probes, txn).await?;
+        let has_waited = self.lock(&probes, txn).await?;
         if is_final && txn.isolation() == Isolation::ReadCommitted {
+            // A final check cannot advance past the rows of earlier holders. If it still meets any, a
+            // statement that is its whole transaction runs again.
+            if has_waited {
+                self.wait_for_writers(&probes, txn).await?;
+            }
             txn.try_catch_up().await.or_sql()?;
         }
         let found = self.find(&probes, None, is_final, txn).await?;
@@ -165,20 +170,20 @@ impl ExclusionCheck<'_> {
         Ok(probes)
     }
 
-    /// Locks the groups (EXCLUSION-3). At READ COMMITTED, also waits for the rows of earlier
-    /// holders.
-    async fn lock(&self, probes: &[Probe<'_>], txn: &mut TxnHandle) -> SqlResult<()> {
+    /// Locks the groups (EXCLUSION-3). Returns true if one had a holder.
+    async fn lock(&self, probes: &[Probe<'_>], txn: &mut TxnHandle) -> SqlResult<bool> {
         let mut names: Vec<Bytes> = probes.iter().map(|it| it.space.start.clone().into()).collect();
         names.dedup();
         match txn.isolation() {
             Isolation::ReadCommitted => self.wait_for_removals(probes, txn).await?,
             _ => drop(self.wait_for_writers(probes, txn).await?),
         }
-        txn.read_many(&names, Access::FOR_UPDATE).await.or_sql()?;
-        if txn.isolation() == Isolation::ReadCommitted {
-            self.wait_for_writers(probes, txn).await?;
+        let at_once = RowLock { policy: WaitPolicy::Error, ..RowLock::UPDATE };
+        match txn.read_many(&names, Access::Lock(at_once)).await {
+            Err(TxnError::Locked) => txn.read_many(&names, Access::FOR_UPDATE).await.map(|_| true),
+            locked => locked.map(|_| false),
         }
-        Ok(())
+        .or_sql()
     }
 
     /// Waits for the intents in the probes' spans, and for the locks of EXCLUSION-5.

@@ -427,6 +427,11 @@ impl Pending {
         if self.entries.len() <= keys && self.bytes <= bytes && !is_large {
             return Ok(());
         }
+        self.send_entries(txn).await
+    }
+
+    /// Like [`Pending::write_through`], for a buffer of any size.
+    pub(crate) async fn send_entries(&mut self, txn: &mut TxnHandle) -> SqlResult<()> {
         self.hide_flushes(txn)?;
         let entries = self.take_entries();
         if self.own.is_some() {

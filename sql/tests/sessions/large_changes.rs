@@ -190,6 +190,49 @@ async fn a_large_update_locks_one_batch_and_loses_no_other_update() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_large_change_in_a_block_reads_no_row_twice_and_holds_its_rows() {
+    for change in ["delete from t", "update t set n = 0"] {
+        let cluster = LocalCluster::new();
+        let (mut one, mut two) = (eager(&cluster, 50_000).await, session(&engine(&cluster)));
+        ok(&mut one, "create table t (a int primary key, n int)").await;
+        ok(&mut one, "insert into t select 2 * g, 1 from generate_series(1, 15000) g").await;
+        pause(5_000).await;
+        ok(&mut one, "begin isolation level read committed; insert into t values (30002, 1)").await;
+        cluster.take_work();
+        ok(&mut one, &format!("{change} where a % 20 > 0")).await;
+        let work = cluster.take_work();
+        assert!(work.lookups < 6_000, "{change}: {work:?}");
+        // The commit no longer depends on the scan.
+        ok(&mut two, "insert into t values (29001, 0); update t set n = n where a = 29000").await;
+        let locked = "select from t where a = 29998 for update nowait";
+        assert_eq!(state(&mut two, locked).await, "55P03", "{change}");
+        ok(&mut one, "commit").await;
+        assert_eq!(first(&mut two, "select sum(n) from t").await, "1500", "{change}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_change_in_a_block_tests_a_row_again_that_another_has_changed() {
+    for (change, sum) in [("delete from t", "100"), ("update t set n = n + 1", "3099")] {
+        let cluster = LocalCluster::new();
+        let (mut one, mut two) = (eager(&cluster, 50_000).await, session(&engine(&cluster)));
+        ok(&mut one, "create table t (a int primary key, n int)").await;
+        ok(&mut one, "insert into t select g, 0 from generate_series(1, 3000) g").await;
+        ok(&mut one, "begin isolation level read committed; select from t limit 1").await;
+        ok(&mut two, "begin isolation level read committed").await;
+        ok(&mut two, "update t set n = 100 where a = 2900").await;
+        let other = async {
+            pause(500).await;
+            ok(&mut two, "commit").await;
+        };
+        let text = format!("{change} where n = 0");
+        tokio::join!(ok(&mut one, &text), other);
+        ok(&mut one, "commit").await;
+        assert_eq!(first(&mut two, "select sum(n) from t").await, sum, "{change}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_load_that_cannot_publish_its_rows_copies_them_as_runs() {
     let cluster = LocalCluster::new();
     let (mut one, mut two) = (eager(&cluster, 1_000).await, eager(&cluster, 1_000).await);

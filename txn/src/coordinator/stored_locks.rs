@@ -15,6 +15,10 @@ use super::TxnHandle;
 use super::error::TxnError;
 use super::row_lock::{Replication, RowLock};
 
+/// Up to this many keys get a span each. One span over a row and its index entries would make the
+/// cleanup pass the removed intents of all the table's recent transactions.
+const SEPARATE_KEYS: usize = 60;
+
 impl TxnHandle {
     /// Returns how the locks of the last request were replicated.
     pub(super) fn lock_replication(&self) -> Replication {
@@ -55,9 +59,10 @@ impl TxnHandle {
         result.map(Some)
     }
 
-    /// Like [`TxnHandle::cover_span`] for ascending keys, with one span per batch.
+    /// Like [`TxnHandle::cover_span`] for ascending keys. Many keys get one span per batch.
     pub(super) fn cover_keys(&mut self, keys: &[Bytes]) {
-        for keys in keys.chunks(self.sender.config.batch_requests.max(1)) {
+        let batch = self.sender.config.batch_requests.max(1);
+        for keys in keys.chunks(if keys.len() <= SEPARATE_KEYS { 1 } else { batch }) {
             self.cover_span(&keys[0], &successor(&keys[keys.len() - 1]));
         }
     }

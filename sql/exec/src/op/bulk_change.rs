@@ -3,9 +3,10 @@
 //! The statement starts row by row. Once it has proved large, it starts over with a plain scan, and
 //! sends its writes as sorted runs. A DELETE decodes only the columns of the filter and the keys.
 //!
-//! - BULK-CHANGE-1. This applies only to a retryable single-statement transaction. The commit
-//!   validates the scan at every isolation level. After a conflict, the statement is retried with
-//!   locks.
+//! - BULK-CHANGE-1. This applies only to a statement's first attempt. After a conflict, it is retried
+//!   with locks. If the statement is its whole transaction, the commit validates the scan at every
+//!   isolation level. Any other needs READ COMMITTED, and validates the scan itself once all its
+//!   writes are intents, which then stand in for the locks.
 //! - BULK-CHANGE-2. The filter reads only its own row, and the scan has passed every deleted row.
 //!   The deletions therefore need not be hidden from the statement. Updates are hidden, because the
 //!   scan may meet their new index entries.
@@ -14,10 +15,10 @@
 
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
 use sql_plan::{Expr, Node, node};
-use sql_rows::{large, row};
-use sql_values::error::SqlResult;
+use sql_rows::{OrSql, large, row};
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
-use txn::db::{Validate, WithPolicy, Writers};
+use txn::db::{At, Flush, Validate, WithPolicy, Writers};
 
 use super::Input;
 use crate::bulk::{SortedWriter, entries};
@@ -34,6 +35,40 @@ fn is_pure(node: &Node) -> bool {
     is_pure
 }
 
+/// True on the first attempt of a statement that can run again (BULK-CHANGE-1).
+fn is_first_attempt(run: &Run<'_>) -> bool {
+    let attempt = run.txn.attempt();
+    // A referential action inherits `may_repeat`, and follows the writes of its statement.
+    run.ctx.may_repeat && !run.txn.writes().has_writes
+        || run.ctx.may_restart && attempt.can_repeat && attempt.failures == 0
+}
+
+/// Returns how the scan reads without locks.
+pub(super) fn unlocked_reads(run: &Run<'_>) -> (Validate, Writers, At) {
+    let validate = if run.ctx.may_repeat { Validate::AtCommit } else { Validate::ByLevel };
+    (validate, Writers::Pass, At::Latest)
+}
+
+/// Fails with 40001 if a row of the scan has changed.
+pub(super) async fn validate(run: &mut Run<'_>) -> SqlResult<()> {
+    if run.txn.try_catch_up().await.or_sql()? {
+        return Ok(());
+    }
+    let text = "could not serialize access due to concurrent update";
+    Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text))
+}
+
+/// Ends a statement that has read without locks (BULK-CHANGE-1).
+pub(super) async fn conclude(run: &mut Run<'_>) -> SqlResult<()> {
+    if run.ctx.may_repeat {
+        return Ok(());
+    }
+    run.shared.pending.send_entries(run.txn).await?;
+    run.shared.pending.send_deferred(run.txn, run.ctx.eval.interrupt).await?;
+    run.txn.flush(Flush::Complete).await.or_sql()?;
+    validate(run).await
+}
+
 /// Returns a statement's input if it is a scan that may start over without locks (BULK-CHANGE-1).
 fn repeatable_scan<'n>(
     table: &TableDescriptor,
@@ -41,8 +76,7 @@ fn repeatable_scan<'n>(
     run: &Run<'_>,
 ) -> Option<&'n node::Scan> {
     let Node::Scan(scan @ node::Scan { limit: None, .. }) = input else { return None };
-    let is_alone = run.ctx.may_repeat
-        && !run.txn.writes().has_writes
+    let is_alone = is_first_attempt(run)
         && !run.shared.has_ctes
         && run.shared.profile.is_none()
         && !run.shared.pending.has_written_through();
@@ -55,7 +89,7 @@ fn repeatable_scan<'n>(
 pub(super) async fn meets_large_values(node: &Node, run: &mut Run<'_>) -> SqlResult<bool> {
     match node {
         Node::Update(node::Update { table, .. }) | Node::Delete(node::Delete { table, .. })
-            if run.ctx.may_repeat =>
+            if run.ctx.may_repeat || is_first_attempt(run) =>
         {
             large::are_in(run.txn, table).await
         }
@@ -99,8 +133,9 @@ pub(super) async fn try_delete(
     let scan = repeatable_scan(table, input, run).filter(|_| table.references.is_empty());
     let Some(scan) = scan else { return Ok(None) };
     run.shared.pending.drop_entries();
-    let policy = (Validate::AtCommit, Writers::Pass);
-    let count = delete_all(table, narrowed(scan), &mut run.with_policy(policy)).await?;
+    let run = &mut *run.with_policy(unlocked_reads(run));
+    let count = delete_all(table, narrowed(scan), run).await?;
+    conclude(run).await?;
     let uncounted = count.saturating_sub(deleted);
     run.ctx.changes.count(table.id, uncounted, -(uncounted as i64));
     Ok(Some(count))

@@ -2,12 +2,11 @@
 
 use sql_catalog::descriptor::IndexDescriptor;
 use sql_plan::{Effects, Expr, Node, node};
-use sql_rows::OrSql;
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::row_bytes;
 use sql_values::stack::{GrowStack, pin_in_place};
 use sql_values::types::Datum;
-use txn::db::{Validate, WithPolicy, WriteView, Writers};
+use txn::db::{WithPolicy, WriteView};
 
 use super::{Input, bulk_change, one_row, parent_tenants};
 use crate::batch::{Batch, next_batch};
@@ -97,7 +96,7 @@ async fn write_batches(node: &Node, written: &mut WriteResult, run: &mut Run<'_>
             }
             if let Some(update) = bulk_change::unlocked_update(node, run) {
                 run.ctx.changes.uncount_updates(update.table.id, written.affected);
-                let run = &mut *run.with_policy((Validate::AtCommit, Writers::Pass));
+                let run = &mut *run.with_policy(bulk_change::unlocked_reads(run));
                 written.affected = Box::pin(update_again(update, run)).await?;
                 break;
             }
@@ -284,15 +283,13 @@ async fn update_again(update: node::Update, run: &mut Run<'_>) -> SqlResult<u64>
         // On a busy table, the attempt should fail long before its commit.
         if written.affected >= VALIDATION_FACTOR * validated {
             validated = written.affected;
-            if !run.txn.try_catch_up().await.or_sql()? {
-                let text = "could not serialize access due to concurrent update";
-                return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
-            }
+            bulk_change::validate(run).await?;
         }
         let shared = &mut *run.shared;
         shared.pending.write_through(&shared.pool, run.txn).await?;
         shared.pending.limit_deferred(run.txn, run.ctx.eval.interrupt).await?;
     }
+    bulk_change::conclude(run).await?;
     Ok(written.affected)
 }
 
