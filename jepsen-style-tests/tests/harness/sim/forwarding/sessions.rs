@@ -181,16 +181,42 @@ fn batch(rng: &SeedRng, lasts: bool) -> Vec<Message> {
     messages
 }
 
-/// Returns the answers to a batch, without what must differ between two sessions.
-async fn answers(client: &mut WireClient, batch: &[Message]) -> Vec<(char, Bytes)> {
+/// Gives all temporary tables in a RowDescription one OID, because each session makes its own.
+fn with_alike_temporaries(description: &[u8], permanent: &[u32]) -> Bytes {
+    const FIELD_BYTES: usize = 18;
+    let mut all = description.to_vec();
+    let mut rest = &mut all[2..];
+    while let Some(name) = rest.iter().position(|byte| *byte == 0) {
+        let (field, later) = rest[name + 1..].split_at_mut(FIELD_BYTES);
+        let table = field.first_chunk_mut().unwrap();
+        if !permanent.contains(&u32::from_be_bytes(*table)) {
+            *table = u32::MAX.to_be_bytes();
+        }
+        rest = later;
+    }
+    all.into()
+}
+
+/// Returns the answers to a batch, without what must differ between two sessions. `permanent` has the
+/// OIDs of the other relations, and zero.
+async fn answers(
+    client: &mut WireClient,
+    batch: &[Message],
+    permanent: &[u32],
+) -> Vec<(char, Bytes)> {
     batch.iter().for_each(|(tag, body)| client.put(*tag, body));
     client.send().await.unwrap();
     let mut all = Vec::new();
     loop {
         let (tag, body) =
             timeout(Duration::from_secs(30), client.message()).await.unwrap().unwrap();
-        // A notification begins with its sender's process ID.
-        all.push((tag.into(), if tag == b'A' { body.slice(4..) } else { body }));
+        let body = match tag {
+            // A notification begins with its sender's process ID.
+            b'A' => body.slice(4..),
+            b'T' => with_alike_temporaries(&body, permanent),
+            _ => body,
+        };
+        all.push((tag.into(), body));
         if tag == b'Z' {
             return all;
         }
@@ -209,6 +235,8 @@ async fn compare(mode: &str) {
     for statement in SETUP {
         run(&mut admin, statement).await;
     }
+    let oids = run(&mut admin, "SELECT '0 ' || string_agg(oid::text, ' ') FROM pg_class").await;
+    let permanent: Vec<u32> = oids.unwrap().split(' ').map(|it| it.parse().unwrap()).collect();
     // The gateway learns each statement's destination from its first run.
     let mut warm = world.open(world.gateway).await;
     run(&mut warm, "PREPARE p(int) AS SELECT n FROM account WHERE id = $1").await;
@@ -229,7 +257,7 @@ async fn compare(mode: &str) {
             let mut client = world.open(node).await;
             run(&mut client, "SELECT setseed(0.5)").await;
             for (at, batch) in script.iter().enumerate() {
-                let found = answers(&mut client, batch).await;
+                let found = answers(&mut client, batch, &permanent).await;
                 if node == world.host {
                     expected.push(found);
                 } else if found != expected[at] {
@@ -246,7 +274,7 @@ async fn compare(mode: &str) {
             }
             let query = |text: &str| [(b'Q', strings(&[text], &[]))];
             for text in ["ROLLBACK", "RESET ROLE", "BEGIN", WITH_DATA[0]] {
-                answers(&mut client, &query(text)).await;
+                answers(&mut client, &query(text), &permanent).await;
             }
             forwarded += u64::from(host_of(&mut client).await.is_some());
             drop(client);
