@@ -111,6 +111,10 @@ pub trait Leaseholder: Send + Sync {
         locked: &mut Vec<Bytes>,
     ) -> Result<Scanned, MustWait>;
 
+    /// Reads the ascending keys of the first one's range without a lock. A key counts as absent if a lock
+    /// in `mode` would skip it.
+    fn look(&self, by: ReadBy<'_>, keys: &[Bytes], mode: LockMode) -> Result<Values, MustWait>;
+
     /// Reads ascending keys, takes an unreplicated lock on each, and appends their values to `found`.
     /// It ends with the first key's range, or before a key that must wait. The earlier values in
     /// `found` count as locks of the same bulk operation.

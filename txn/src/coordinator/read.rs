@@ -232,8 +232,9 @@ impl TxnHandle {
             match (lock, look) {
                 (Some(lock), _) => self.lock_here(chunk, lock, &mut found),
                 (None, None) => found.extend(self.read_many_here(chunk).into_iter().flatten()),
-                (None, Some(look)) if look.look_mode().is_some() => {}
-                (None, Some(_)) => found.extend(self.peek_here(chunk).into_iter().flatten()),
+                (None, Some(look)) => {
+                    found.extend(self.peek_here(chunk, look.look_mode()).into_iter().flatten());
+                }
             }
             let chunk = &chunk[found.len() - done..];
             rest = &rest[found.len() - done..];

@@ -165,55 +165,35 @@ impl Leaseholder for ServerState {
         scan: Scan,
         locked: &mut Vec<Bytes>,
     ) -> Result<Scanned, MustWait> {
-        self.may_read(&by, &scan.span.start)?;
         require(scan.mode.is_some_and(|mode| !mode.replicated))?;
-        let (txn, span, is_reverse) = (by.txn, scan.span.clone(), scan.reverse);
+        let (span, is_reverse) = (scan.span.clone(), scan.reverse);
         let latched =
             [LatchSpan { start: span.start.clone(), end: span.end.clone(), write: scan.lock }];
-        let scan = RequestKind::Scan(scan);
-        let passes =
-            if provisional::skips_writers(&scan) { Passes::Unpublished } else { Passes::Nothing };
-        let latch = self.latches.try_enter(&latched, passes).ok_or(MustWait)?;
-        let predecessors = latch.predecessors();
-        let eval = self.admit_latched(txn, (&span.start, &span.end), None)?;
-        let read_ts = Timestamp::from_raw(txn.read_ts);
-        let write_ts = Timestamp::from_raw(txn.write_ts).max(read_ts);
-        // The lease check has just read the clock.
-        let times = Times { now: self.env.clock.latest(), read_ts, write_ts };
-        let terms = Terms {
-            txn: Some(txn),
-            can_forward: false,
-            packs_rows: true,
-            observed: by.observed.unwrap_or(times.now),
-            only_writes: false,
-        };
-        let mut evaluation = Evaluation::new(self, &eval, terms, false, None, times);
-        // Locking beside spilled locks may need a command.
-        require(!evaluation.has_spilled)?;
-        evaluation.predecessors = &predecessors;
-        let response = command::evaluate(&scan, &mut evaluation);
-        debug_assert!(evaluation.batch.is_empty() && evaluation.effects.is_empty());
-        let is_current = evaluation.refresh_ts == Timestamp::ZERO;
-        let Some(mut response) = response.ok().filter(|_| is_current) else {
-            locked.extend(evaluation.locked);
-            return Err(MustWait);
-        };
-        for (start, end) in &evaluation.reads {
-            self.reads.add(start, end, read_ts, Some(&txn.id));
-        }
-        if let Some(server) = self.env.tasks.observer().and_then(|_| self.own.upgrade()) {
-            let request = alone(Some(txn.clone()), scan);
-            let answered = Ok(std::slice::from_ref(&response));
-            server.report_evaluation(&eval, &request, (times.now, read_ts), answered);
-        }
+        let reads = [RequestKind::Scan(scan)];
+        let (range, mut responses) =
+            self.evaluate_here(&by, (&span.start, &span.end), &latched, &reads, locked)?;
+        let mut response = responses.remove(0);
         let covered = match std::mem::take(&mut response.resume) {
             resume if resume.is_empty() => span,
             resume if is_reverse => Span { start: resume, ..span },
             resume => Span { end: resume, ..span },
         };
         let rows = response.into_rows().expect("the evaluation has packed them");
-        scan_load::note_bytes(&*self.ranges, eval.descriptor.id(), rows.bytes() as u64);
+        scan_load::note_bytes(&*self.ranges, range, rows.bytes() as u64);
         Ok(Scanned { rows, covered })
+    }
+
+    fn look(&self, by: ReadBy<'_>, keys: &[Bytes], mode: LockMode) -> Result<Values, MustWait> {
+        let keys = self.in_first_range(keys);
+        let (first, last) = keys.first().zip(keys.last()).ok_or(MustWait)?;
+        let latched = Vec::from_iter(keys.iter().map(|key| LatchSpan::key(key.clone(), false)));
+        let get = |key: &Bytes| Get { key: key.clone(), lock: false, mode: Some(mode) };
+        let reads = Vec::from_iter(keys.iter().map(get).map(RequestKind::Get));
+        let (_, responses) =
+            self.evaluate_here(&by, (first, &after(last)), &latched, &reads, &mut Vec::new())?;
+        // A key with a resume key has not been read, because the answer was full.
+        let read = keys.iter().zip(responses).take_while(|(_, it)| it.resume.is_empty());
+        read.map(|(key, it)| Ok(it.into_rows().ok_or(MustWait)?.into_value(key))).collect()
     }
 
     fn lock(
@@ -227,8 +207,7 @@ impl Leaseholder for ServerState {
         debug_assert!(keys.is_sorted_by(|a, b| a < b), "locks in key order cannot deadlock");
         let Some(first) = keys.first() else { return Ok(()) };
         require(!mode.replicated && !self.is_served_elsewhere(first, None))?;
-        let range = (keys.len() > 1).then(|| self.ranges.local_range(first)).flatten();
-        let count = range.map_or(1, |range| keys.partition_point(|key| *key < range.end).max(1));
+        let count = self.in_first_range(keys).len();
         let (_latch, eval) = self.try_write_latch(txn, &keys[..count])?;
         require(!self.ended.has(&txn.id))?;
         // Only a batch can refuse a bulk operation, whose gateway then asks for stored locks.
@@ -336,6 +315,68 @@ impl Leaseholder for ServerState {
 }
 
 impl ServerState {
+    /// Returns those of the ascending keys that lie in the first one's range.
+    fn in_first_range<'k>(&self, keys: &'k [Bytes]) -> &'k [Bytes] {
+        let [first, _, ..] = keys else { return keys };
+        let range = self.ranges.local_range(first);
+        &keys[..range.map_or(1, |range| keys.partition_point(|key| *key < range.end).max(1))]
+    }
+
+    /// Evaluates reads that have one lock mode and lie in a span of one range, as their batch would. If
+    /// they must wait, appends the keys that they have locked to `locked`.
+    fn evaluate_here(
+        &self,
+        by: &ReadBy<'_>,
+        span: (&[u8], &[u8]),
+        latched: &[LatchSpan],
+        reads: &[RequestKind],
+        locked: &mut Vec<Bytes>,
+    ) -> Result<(RangeId, SmallVec<[Response; 1]>), MustWait> {
+        self.may_read(by, span.0)?;
+        let txn = by.txn;
+        let passes = match reads.iter().all(provisional::skips_writers) {
+            true => Passes::Unpublished,
+            false => Passes::Nothing,
+        };
+        let latch = self.latches.try_enter(latched, passes).ok_or(MustWait)?;
+        let predecessors = latch.predecessors();
+        let eval = self.admit_latched(txn, span, None)?;
+        let read_ts = Timestamp::from_raw(txn.read_ts);
+        let write_ts = Timestamp::from_raw(txn.write_ts).max(read_ts);
+        // The lease check has just read the clock.
+        let times = Times { now: self.env.clock.latest(), read_ts, write_ts };
+        let terms = Terms {
+            txn: Some(txn),
+            can_forward: false,
+            packs_rows: true,
+            observed: by.observed.unwrap_or(times.now),
+            only_writes: false,
+        };
+        let mut evaluation = Evaluation::new(self, &eval, terms, false, None, times);
+        // Locking beside spilled locks may need a command.
+        require(!evaluation.has_spilled)?;
+        evaluation.predecessors = &predecessors;
+        let responses: Result<SmallVec<_>, _> =
+            reads.iter().map(|read| command::evaluate(read, &mut evaluation)).collect();
+        debug_assert!(evaluation.batch.is_empty() && evaluation.effects.is_empty());
+        let is_current = evaluation.refresh_ts == Timestamp::ZERO;
+        let Some(responses) = responses.ok().filter(|_| is_current) else {
+            locked.extend(evaluation.locked);
+            return Err(MustWait);
+        };
+        for (start, end) in &evaluation.reads {
+            self.reads.add(start, end, read_ts, Some(&txn.id));
+        }
+        if let Some(server) = self.env.tasks.observer().and_then(|_| self.own.upgrade()) {
+            for (read, response) in reads.iter().zip(&responses) {
+                let request = alone(Some(txn.clone()), read.clone());
+                let answered = Ok(std::slice::from_ref(response));
+                server.report_evaluation(&eval, &request, (times.now, read_ts), answered);
+            }
+        }
+        Ok((eval.descriptor.id(), responses))
+    }
+
     /// Latches ascending keys of one range, and takes a snapshot.
     fn try_write_latch(
         &self,

@@ -102,6 +102,10 @@ impl Leaseholder for LocalCluster {
         self.leaseholder().scan_locking(by, scan, locked)
     }
 
+    fn look(&self, by: ReadBy<'_>, keys: &[Bytes], mode: LockMode) -> Result<Values, MustWait> {
+        self.leaseholder().look(by, keys, mode)
+    }
+
     fn unlock(&self, txn: &TxnMeta, key: &Bytes, why: Unlock) -> Result<(), MustWait> {
         self.leaseholder().unlock(txn, key, why)
     }

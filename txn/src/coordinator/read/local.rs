@@ -163,7 +163,7 @@ impl TxnHandle {
     /// Like [`TxnHandle::read_here`] for as many of the ascending keys as possible, from the first on. A
     /// transaction with intents needs a request, because only a response identifies its own writes.
     pub(super) fn read_many_here(&mut self, keys: &[Bytes]) -> Option<Vec<Option<Bytes>>> {
-        let values = self.peek_here(keys)?;
+        let values = self.peek_here(keys, None)?;
         let keys = &keys[..values.len()];
         if keys.len() > 1 && self.records_in_read_set_only() {
             let read = keys.iter().map(|key| (key, b"")).collect();
@@ -174,12 +174,20 @@ impl TxnHandle {
         Some(values)
     }
 
-    /// Like [`TxnHandle::read_many_here`], outside the read set.
-    pub(super) fn peek_here(&mut self, keys: &[Bytes]) -> Option<Vec<Option<Bytes>>> {
+    /// Like [`TxnHandle::read_many_here`], outside the read set. Omits the rows that `look` would skip.
+    pub(super) fn peek_here(
+        &mut self,
+        keys: &[Bytes],
+        look: Option<LockMode>,
+    ) -> Option<Vec<Option<Bytes>>> {
         if self.flushed || self.state.is_historical() || self.must_end_uncertainty() {
             return None;
         }
-        let values = self.sender.here()?.read_many(self.read_by(), keys);
+        let here = self.sender.here()?;
+        let values = match look {
+            Some(mode) => here.look(self.read_by(), keys, mode).ok()?.into_vec(),
+            None => here.read_many(self.read_by(), keys),
+        };
         let keys = Some(&keys[..values.len()]).filter(|keys| !keys.is_empty())?;
         if let Some(log) = &mut self.read_log {
             log.note_reads_here(&self.sender, keys.iter().zip(values.iter().map(Option::as_ref)));

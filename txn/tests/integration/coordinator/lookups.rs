@@ -144,6 +144,8 @@ async fn locking_scans_peeks_and_releases_need_no_request() {
     assert_eq!(txn.read(PARENT, Access::Peek).await, Ok(Some(bytes(1))));
     assert_eq!(first_rows(&mut txn, Access::Peek).await, [PARENT, ROW]);
     assert_eq!(first_rows(&mut txn, Access::Look(skipping)).await, [ROW]);
+    let looked = txn.read_many(&[PARENT, ROW], Access::Look(skipping)).await;
+    assert_eq!(looked, Ok(vec![None, Some(bytes(1))]));
     assert_eq!(cluster.server().locked_keys(), 1);
     let savepoint = txn.savepoint().unwrap();
     assert_eq!(first_rows(&mut txn, Access::Lock(skipping)).await, [ROW]);
@@ -153,7 +155,8 @@ async fn locking_scans_peeks_and_releases_need_no_request() {
     holder.commit().await.unwrap();
     assert_eq!(cluster.server().locked_keys(), 0);
     assert_eq!(first_rows(&mut txn, Access::FOR_UPDATE).await, [PARENT, ROW]);
-    txn.commit().await.unwrap();
+    txn.rollback();
+    txn.released().await;
     assert_eq!((cluster.sent().len(), cluster.server().locked_keys()), (sent, 0));
 }
 
