@@ -12,6 +12,7 @@
 
 use std::hash::{BuildHasherDefault, Hasher};
 use std::ops::Range;
+use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use std::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
@@ -33,9 +34,17 @@ const CACHE_LINE: usize = 64;
 const INVALIDATED_TOGETHER: usize = 64;
 /// Keys that are looked up under one set of locks.
 const READ_TOGETHER: usize = 32;
+/// A table's first misses cache no neighbours. Those cost as much as ten lookups, and most tables are
+/// seldom used.
+pub(crate) const MISSES_BEFORE_NEIGHBOURS: u8 = 64;
+const MISS_COUNTERS: usize = 4_096;
 
 /// A sharded cache of current row values.
-pub(crate) struct RowCache([RwLock<Shard>; SHARDS]);
+pub(crate) struct RowCache {
+    shards: [RwLock<Shard>; SHARDS],
+    /// The misses of each table, up to [`MISSES_BEFORE_NEIGHBOURS`]. Tables may share a counter.
+    misses: [AtomicU8; MISS_COUNTERS],
+}
 
 struct Shard {
     /// Rows by key hash. A collision keeps only one row.
@@ -56,22 +65,23 @@ impl RowCache {
     /// Creates a cache with a capacity of `bytes`.
     pub(crate) fn new(bytes: u64) -> Self {
         let bytes = bytes / SHARDS as u64;
-        RowCache(std::array::from_fn(|_| {
+        let shards = std::array::from_fn(|_| {
             let hasher = BuildHasherDefault::new();
             let lifecycle = DefaultLifecycle::default();
             let rows = Cache::with(bytes, ByBytes, hasher, lifecycle);
             RwLock::new(Shard { rows, written: [0; STRIPES] })
-        }))
+        });
+        RowCache { shards, misses: [const { AtomicU8::new(0) }; MISS_COUNTERS] }
     }
 
     /// Picks the shard and stripe from hash bits that the hash table does not use.
     fn place(&self, hash: u64) -> (RwLockWriteGuard<'_, Shard>, usize) {
-        let shard = self.0[shard_of(hash)].write();
+        let shard = self.shards[shard_of(hash)].write();
         (shard.expect("no panic while rows are cached"), stripe_of(hash))
     }
 
     fn shard(&self, number: usize) -> RwLockReadGuard<'_, Shard> {
-        self.0[number].read().expect("lock poisoned")
+        self.shards[number].read().expect("lock poisoned")
     }
 
     /// Updates the cache before `batch` is applied (FJALL-ROWS-1).
@@ -105,7 +115,7 @@ impl RowCache {
     ) -> T {
         // Locking a shard for many keys at once lets their memory stalls overlap.
         let remove = |number: usize, hashes: &mut Vec<u64>| {
-            let mut shard = self.0[number].write().expect("lock poisoned");
+            let mut shard = self.shards[number].write().expect("lock poisoned");
             for hash in hashes.drain(..) {
                 shard.written[stripe_of(hash)] = batch;
                 shard.rows.remove(&hash);
@@ -125,7 +135,7 @@ impl RowCache {
 
     /// Like [`RowCache::invalidate`], for all keys.
     pub(crate) fn invalidate_all(&self, batch: u64) {
-        for shard in &self.0 {
+        for shard in &self.shards {
             let mut shard = shard.write().expect("lock poisoned");
             shard.written.fill(batch);
             shard.rows.clear();
@@ -195,9 +205,12 @@ impl RowCache {
     pub(crate) fn wants_neighbours(&self, batch: u64, key: &[u8], value: &[u8]) -> bool {
         let hash = xxh3_64(key);
         let shard = self.shard(shard_of(hash));
+        let misses = &self.misses[xxh3_64(neighbourhood(key)) as usize % MISS_COUNTERS];
+        let count = |misses: u8| (misses < MISSES_BEFORE_NEIGHBOURS).then(|| misses + 1);
         key[0] == Space::Data as u8
             && fits(key, value)
             && shard.has_room()
+            && misses.try_update(Relaxed, Relaxed, count).is_err()
             // An old snapshot cannot fill the cache (FJALL-ROWS-3), and would try again at each
             // read.
             && shard.written[stripe_of(hash)] <= batch
@@ -225,6 +238,12 @@ impl Shard {
         let row = (written <= batch).then(|| Row::new(written, key, value)).flatten();
         row.map(|row| self.rows.insert(hash, row)).is_some()
     }
+}
+
+/// Returns the prefix that a key shares with its neighbours. Random keys share only their table's.
+pub(crate) fn neighbourhood(key: &[u8]) -> &[u8] {
+    const MOST_BYTES: usize = 6;
+    &key[..(key.len() / 2).clamp(1, MOST_BYTES)]
 }
 
 fn shard_of(hash: u64) -> usize {
@@ -349,6 +368,8 @@ mod tests {
         }
         assert!(batched_hits > 5_000, "{batched_hits}");
         assert!(misses < 12_000, "{misses}");
-        assert!(cache.0.iter().map(|of| of.read().unwrap().rows.weight()).sum::<u64>() <= BYTES);
+        assert!(
+            cache.shards.iter().map(|of| of.read().unwrap().rows.weight()).sum::<u64>() <= BYTES
+        );
     }
 }

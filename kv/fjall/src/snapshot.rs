@@ -12,7 +12,7 @@ use kv::pinned::PinnedPath;
 use crate::error::failure;
 use crate::hot::{HotKeys, Part};
 use crate::read_pool::{ReadPool, pooled, pooled_scan};
-use crate::rows::RowCache;
+use crate::rows::{RowCache, neighbourhood};
 use crate::spans::SpanCache;
 use crate::suspects::Suspects;
 use crate::unflushed::UnflushedKeys;
@@ -23,8 +23,6 @@ const COPY_BELOW: usize = 1024;
 /// The most entries and bytes that a read passes to fill a cache.
 pub(crate) const NEIGHBOURS: usize = 256;
 const NEIGHBOUR_BYTES: usize = 32 << 10;
-/// The most leading bytes that those keys must share. Random keys share only their table's prefix.
-const NEIGHBOUR_PREFIX: usize = 6;
 
 pub(crate) struct FjallSnapshot {
     pub(crate) view: View,
@@ -64,8 +62,7 @@ impl FjallSnapshot {
     /// Visits some of the rows from `start` on, for a cache.
     fn visit_neighbours(&self, start: Bytes, visit: &mut Visit<'_>) {
         // A seek lists all tables of its span, so the span covers only keys that begin alike.
-        let shared = (start.len() / 2).clamp(1, NEIGHBOUR_PREFIX);
-        let end = Bytes::from([&start[..shared], &[0xff]].concat());
+        let end = Bytes::from([neighbourhood(&start), &[0xff]].concat());
         let Some(sources) = self.view.sources.as_ref().filter(|_| start < end) else { return };
         let failed = |error: lsm_tree::Error| failure(error);
         // A damaged block must fail only the reads that need it.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use kv::keys::Space;
 
 use super::*;
+use crate::rows::MISSES_BEFORE_NEIGHBOURS;
 use crate::snapshot::NEIGHBOURS;
 
 fn put(engine: &FjallEngine, key: u64, bytes: usize) -> Result<(), EngineError> {
@@ -57,6 +58,16 @@ fn a_steady_batch_adds_only_its_own_entries() {
     assert_eq!((after.0 - before.0, after.1 - before.1), (100, 100 * (26 + 21 + 8 + 100)));
 }
 
+/// Misses `key` as often as its table may without caching the `next` one.
+fn miss_often(engine: &FjallEngine, key: &[u8], next: &[u8]) {
+    let snapshot = engine.present();
+    for _ in 0..MISSES_BEFORE_NEIGHBOURS {
+        engine.rows.invalidate_all(snapshot.batches);
+        snapshot.get(key).unwrap();
+        assert_eq!(engine.rows.get_cached(snapshot.batches, &[next]).1, [None]);
+    }
+}
+
 #[test]
 fn a_miss_caches_the_following_rows_as_its_snapshot_sees_them() {
     let dir = tempfile::tempdir().unwrap();
@@ -64,6 +75,7 @@ fn a_miss_caches_the_following_rows_as_its_snapshot_sees_them() {
     let number = |n: u64| ((Space::Data as u64) << 56) + n;
     let key = |n: u64| number(n).to_be_bytes();
     (0..600).for_each(|n| put(&engine, number(n), 1).unwrap());
+    miss_often(&engine, &key(0), &key(1));
     let old = engine.present();
     put(&engine, number(5), 2).unwrap();
     engine.rows.invalidate_all(old.batches);
@@ -85,6 +97,7 @@ fn long_random_keys_have_neighbours() {
     let mut batch = EngineBatch::default();
     (0..100).for_each(|n| batch.put(key(n).into(), vec![n].into()));
     engine.apply(batch).unwrap();
+    miss_often(&engine, &key(0), &key(1));
     let snapshot = engine.present();
     engine.rows.invalidate_all(snapshot.batches);
     snapshot.get(&key(0)).unwrap();
