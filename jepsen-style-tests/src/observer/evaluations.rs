@@ -84,13 +84,18 @@ pub(super) fn observe(model: &mut Model, node: NodeId, event: &TxnEvent) -> Chec
         TxnEvent::Committed(id, ts) => {
             let id = txn_id(id);
             ended(model, id);
+            model.txn(id).committer = Some(node);
             if model.txn(id).has_written {
                 decide(model, id, Fate::Committed(ts.raw()), "PARALLEL-COMMIT-1")?;
             }
         }
         TxnEvent::Failed { id, code, message } => {
-            if *code != fault_free::UNKNOWN_OUTCOME {
-                decide(model, txn_id(id), Fate::Aborted, "COMMIT-3")?;
+            // A host that its gateway has replaced fails under the successor's ID, and no client
+            // hears of that (SUCCESSION-3).
+            let is_replaced = model.txn(txn_id(id)).committer.is_some_and(|it| it != node);
+            if *code != fault_free::UNKNOWN_OUTCOME && !is_replaced {
+                decide(model, txn_id(id), Fate::Aborted, "COMMIT-3")
+                    .map_err(|why| format!("{why}: {message}"))?;
             }
             fault_free::failed(model, node, txn_id(id), code, message)?;
         }

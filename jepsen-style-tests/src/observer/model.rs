@@ -256,6 +256,8 @@ pub(super) struct Txn {
     pub(super) unresolved: BTreeSet<Vec<u8>>,
     /// Its locks may have been released.
     pub(super) is_releasing: bool,
+    /// The node whose coordinator has reported its commit.
+    pub(super) committer: Option<NodeId>,
     pub(super) has_written: bool,
     /// The writes whose removal a savepoint rollback has requested.
     pub(super) undone: Vec<SequenceRange>,
