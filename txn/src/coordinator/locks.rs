@@ -76,6 +76,8 @@ pub(super) struct HeldLocks {
     pub(super) are_stored: bool,
     /// A lock table was full since the last flush.
     pub(super) was_refused: bool,
+    /// A scan was sent as a request, which may have locked rows without returning them.
+    pub(super) may_be_unlisted: bool,
     /// Keys with unreplicated FOR KEY SHARE locks, which need a stricter refresh
     /// (ISOLATION-5).
     pub(super) kept: BTreeSet<Bytes>,
@@ -107,6 +109,7 @@ impl HeldLocks {
             requests: Vec::new(),
             are_stored: false,
             was_refused: false,
+            may_be_unlisted: false,
             kept: BTreeSet::new(),
             exclusive: BTreeSet::new(),
             asynchronous: AsyncLocks::default(),

@@ -595,9 +595,9 @@ impl TxnHandle {
         };
         // Without a record or an intent, the locks are all that others can know of the transaction.
         let has_only_locks = is_unrecorded && !self.flushed && spans.is_empty();
-        // A commit that has failed may have left more, which only the anchor can settle.
-        let has_sent_no_commit = self.phase.is_open() || !self.has_writes();
-        if has_only_locks && outcome == Outcome::Aborted && has_sent_no_commit {
+        // Waiters on an unlisted lock learn of the end only at the anchor, which a request tells.
+        let knows_all = start == Start::Here && !self.locks.may_be_unlisted;
+        if has_only_locks && outcome == Outcome::Aborted && knows_all {
             locks::unlock_here(&self.sender, &meta, &mut keys, Unlock::Ended);
             if keys.is_empty() {
                 return;

@@ -387,6 +387,7 @@ impl TxnHandle {
             let (found, covered) = match self.scan_here((&start, &end), order, page, (lock, mode)) {
                 Some(read) => (read.rows, read.covered),
                 None => {
+                    self.locks.may_be_unlisted |= lock.is_some();
                     let read = self.request_page((&start, &end), order, page, (lock, mode)).await;
                     let can_shrink = lock.is_some() && self.locks.are_stored && page > 1;
                     if can_shrink && matches!(read, Err(TxnError::TooLarge)) {

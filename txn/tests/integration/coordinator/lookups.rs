@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv::keys::Space;
+use tokio::time::timeout;
 use txn::api::{LockStrength, RequestKind, WaitPolicy};
 use txn::coordinator::RowLock;
 use txn::db::{
@@ -155,8 +156,7 @@ async fn locking_scans_peeks_and_releases_need_no_request() {
     holder.commit().await.unwrap();
     assert_eq!(cluster.server().locked_keys(), 0);
     assert_eq!(first_rows(&mut txn, Access::FOR_UPDATE).await, [PARENT, ROW]);
-    txn.rollback();
-    txn.released().await;
+    txn.commit().await.unwrap();
     assert_eq!((cluster.sent().len(), cluster.server().locked_keys()), (sent, 0));
 }
 
@@ -262,4 +262,37 @@ async fn a_commit_that_this_node_refuses_goes_to_the_router() {
         cluster.sent()[sent..].iter().map(|it| it.requests.last().cloned()).collect::<Vec<_>>();
     assert!(matches!(&last[..], [Some(it)] if matches!(it.kind, Some(RequestKind::EndTxn(_)))));
     assert_eq!(cluster.count(Space::History), 1);
+}
+
+/// The gateway does not know those keys, so their waiters must learn of the end at the anchor.
+#[tokio::test(start_paused = true)]
+async fn the_locks_of_an_unanswered_scan_end_with_its_transaction() {
+    for commits in [false, true] {
+        let (_cluster, here) = node().await;
+        let (unknown, last) = (Bytes::from_static(b"rows"), Bytes::from_static(b"sibling"));
+        let begin = || here.begin(TxnOptions::default());
+        set(&here, unknown.clone(), 1).await;
+        set(&here, last.clone(), 1).await;
+        let (mut brief, mut lasting, mut txn) = (begin(), begin(), begin());
+        brief.read(ROW, Access::FOR_UPDATE).await.unwrap();
+        lasting.read(last, Access::FOR_UPDATE).await.unwrap();
+        let span = (PARENT, Bytes::from_static(b"z"));
+        let savepoint = txn.savepoint().unwrap();
+        let scan = txn.read_span(span, Order::Ascending, 9, Access::FOR_UPDATE);
+        let release = async {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+            brief.commit().await.unwrap();
+        };
+        let (scanned, ()) = tokio::join!(timeout(Duration::from_millis(50), scan), release);
+        assert!(scanned.is_err());
+        if commits {
+            txn.rollback_to(savepoint).unwrap();
+            txn.commit().await.unwrap();
+        } else {
+            txn.rollback();
+        }
+        let mut next = begin();
+        let locked = timeout(Duration::from_secs(1), next.read(unknown, Access::FOR_UPDATE)).await;
+        assert_eq!(locked, Ok(Ok(Some(bytes(1)))), "{commits}");
+    }
 }
