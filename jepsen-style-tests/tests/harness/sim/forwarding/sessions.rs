@@ -197,7 +197,7 @@ fn with_alike_temporaries(description: &[u8], permanent: &[u32]) -> Bytes {
     all.into()
 }
 
-/// Returns the answers to a batch, without what must differ between two sessions. `permanent` has the
+/// Returns the answers to a batch, without process IDs and temporary OIDs. `permanent` has the
 /// OIDs of the other relations, and zero.
 async fn answers(
     client: &mut WireClient,
