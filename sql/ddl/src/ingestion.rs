@@ -79,7 +79,6 @@ async fn publish(
     let interrupt = cx.session.interrupt;
     let written = writer.finish(&mut open.txn, interrupt).await?;
     let ts = written.map_err(|first| rows::duplicated(table, &first.index, &first.row))?;
-    writer.verify(&cx.session.engine.env, (ts, writer.secondary_totals()), interrupt).await?;
     if !open.txn.try_catch_up().await.or_sql()? {
         return Ok(false);
     }

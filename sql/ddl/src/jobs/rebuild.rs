@@ -291,7 +291,11 @@ impl Build {
         txn.put(recipe.log.clone(), checkpoint.token()).or_sql()?;
         checkpoint.as_of = txn.commit().await.or_sql()?.raw();
         checkpoint.totals.written = checkpoint.as_of;
-        Build::at(cx, (recipe, staging), checkpoint, is_whole).await
+        let mut build = Build::at(cx, (recipe, staging), checkpoint, is_whole).await?;
+        if let Stage::Scan(scan) = &mut build.stage {
+            scan.is_only_writer = true;
+        }
+        Ok(build)
     }
 
     /// Continues from a checkpoint. Returns `None` if that is impossible.

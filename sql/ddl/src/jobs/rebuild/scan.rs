@@ -28,8 +28,10 @@ use txn::ingest::Checksum;
 use super::recipe::Recipe;
 use crate::{ingestion, rows};
 
-/// Pages that are scanned between two progress reports, and that may wait in memory.
+/// Pages that are scanned between two progress reports.
 const STEP_PAGES: usize = 32;
+/// Pages that may wait to be encoded. With more, they would leave the processor's cache.
+const WAITING_PAGES: usize = 3;
 /// A quick step goes on for this long, up to `STEP_PAGES_MAX`. Each report drains the pipeline, and
 /// costs the engine a flush before the next ingestion.
 const STEP_TIME: Duration = Duration::from_millis(500);
@@ -51,6 +53,8 @@ pub(super) struct Scan {
     began: Option<Duration>,
     /// False after a step has failed halfway.
     pub(super) is_intact: bool,
+    /// No earlier piece or runner has written to the staged indexes.
+    pub(super) is_only_writer: bool,
 }
 
 fn new_writer(cx: &mut CatalogEditor<'_>, staging: &Staging, at: Timestamp) -> BulkWriter {
@@ -80,6 +84,7 @@ impl Scan {
             rows: 0,
             began: has_pieces.then(|| engine.env.clock.monotonic()),
             is_intact: true,
+            is_only_writer: false,
         }
     }
 
@@ -130,7 +135,8 @@ impl Scan {
         Ok(())
     }
 
-    /// Stores the entries of the rows before `unread`. After the last piece, verifies all entries.
+    /// Stores the entries of the rows before `unread`. After the last of several writers, verifies all
+    /// entries, because each has checked only its own (BULK-2).
     async fn end_piece(
         &mut self,
         cx: &mut CatalogEditor<'_>,
@@ -147,15 +153,16 @@ impl Scan {
         let (entries, checksum) = self.writer.secondary_totals();
         let mut totals = checkpoint.totals.clone();
         totals.add(&Totals { rows: self.rows, written, entries, checksum: checksum.0, bytes: 0 });
-        if unread.is_none() {
+        if unread.is_some() {
+            engine.monitor.tallies.set_phase(job, Phase::Recorded);
+            self.writer = new_writer(cx, &self.staging, self.snapshot.read_ts());
+            self.began = Some(engine.env.clock.monotonic());
+            self.is_only_writer = false;
+        } else if !self.is_only_writer {
             engine.monitor.tallies.set_phase(job, Phase::Verifying);
             let all = (totals.entries, Checksum(totals.checksum));
             let at = Timestamp::from_raw(totals.written);
             self.writer.verify(&engine.env, (at, all), interrupt).await?;
-        } else {
-            engine.monitor.tallies.set_phase(job, Phase::Recorded);
-            self.writer = new_writer(cx, &self.staging, self.snapshot.read_ts());
-            self.began = Some(engine.env.clock.monotonic());
         }
         (checkpoint.unread, checkpoint.totals) = (unread, totals);
         self.rows = 0;
@@ -175,7 +182,7 @@ fn read_ahead(
     ts: Timestamp,
     columns: Option<Arc<KeyColumns>>,
 ) -> Receiver<Page> {
-    let (mut sender, receiver) = mpsc::channel(STEP_PAGES);
+    let (mut sender, receiver) = mpsc::channel(WAITING_PAGES);
     let mut txn = pages::snapshot(&engine.db, ts);
     let env = engine.env.clone();
     let read = async move {
