@@ -70,7 +70,7 @@ use crate::pressure::{MEMTABLE_BYTES, Pressure};
 use crate::read_pool::ReadPool;
 use crate::reclaim;
 use crate::repair::{LINK_KEY, repair, repair_tables};
-use crate::rows::RowCache;
+use crate::rows::{RowCache, is_cached};
 use crate::snapshot::FjallSnapshot;
 use crate::spans::SpanCache;
 use crate::suspects::Suspects;
@@ -358,7 +358,9 @@ impl FjallEngine {
         self.rows.invalidate(batches, |invalidate| {
             ingest::write(&self.space, (&*before, self.db.seqno()), batch, &bulk, |key| {
                 self.note_progress();
-                invalidate(xxh3_64(key));
+                if is_cached(key) {
+                    invalidate(xxh3_64(key));
+                }
             })
         })?;
         self.note_progress();

@@ -33,7 +33,7 @@ pub use bulk::{BulkOp, Group};
 pub use cache_budget::CacheBudget;
 pub use change_run::{ChangeRun, ChangeRunBuilder};
 pub use copy::{CopySource, FailedCopy};
-pub use run::{Run, RunBuilder};
+pub use run::{Run, RunBuilder, common_prefix};
 
 /// Maximum key length, enforced by both engines because fjall's journal silently truncates lengths
 /// to 16 bits. Callers must check it before replicating a batch.

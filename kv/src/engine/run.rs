@@ -145,7 +145,8 @@ fn next_pair<'r>(rest: &mut &'r [u8], key: &mut Vec<u8>) -> Option<&'r [u8]> {
 }
 
 /// Returns the length of the common prefix, comparing whole words as far as possible.
-pub(super) fn common_prefix(a: &[u8], b: &[u8]) -> usize {
+#[inline]
+pub fn common_prefix(a: &[u8], b: &[u8]) -> usize {
     let words = a.as_chunks::<8>().0.iter().zip(b.as_chunks::<8>().0);
     let whole = 8 * words.take_while(|(a, b)| a == b).count();
     whole + a[whole..].iter().zip(&b[whole..]).take_while(|(a, b)| a == b).count()

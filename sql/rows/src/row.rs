@@ -324,6 +324,18 @@ pub fn primary_key(
     Ok(out.into())
 }
 
+/// Like [`primary_key`], but replaces the contents of `key`.
+pub fn encode_primary_key(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    row: &[Datum],
+    key: &mut Vec<u8>,
+) -> SqlResult<()> {
+    key.clear();
+    append_index_prefix(key, table.place(), index.id);
+    append_primary_key(table, index, row, key)
+}
+
 /// Like [`primary_key`], into a buffer that holds the [`index_prefix`].
 fn append_primary_key(
     table: &TableDescriptor,

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
+use kv::engine::common_prefix;
 use kv::mutant::Mutant;
 
 use super::sender::{FanOutDeadline, Piece, Sender, request};
@@ -93,11 +94,7 @@ fn stretches(all: &Arc<[Put]>, anchor_bytes: usize) -> Vec<Stretch> {
 
 /// Cuts writes where neighbouring keys share the shortest prefixes.
 pub(super) fn clusters(puts: &[Put]) -> impl Iterator<Item = &[Put]> {
-    let shared = |at: usize| {
-        let before = &puts[at - 1].key;
-        let key = &puts[at].key;
-        (before.iter().zip(key).take_while(|(a, b)| a == b).count(), at)
-    };
+    let shared = |at: usize| (common_prefix(&puts[at - 1].key, &puts[at].key), at);
     let mut gaps: Vec<(usize, usize)> = (1..puts.len()).map(shared).collect();
     // A short run would save little over its individual writes, so few keys get few cuts.
     let count = (RUNS - 1).min(gaps.len() / 2);

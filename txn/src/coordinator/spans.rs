@@ -148,7 +148,7 @@ impl SpanSet {
         let all = std::mem::take(&mut self.spans).into_iter();
         let spans: Vec<_> =
             all.map(|(low, high)| (low.clone(), end_of(&low, high.as_ref()))).collect();
-        let alike = |a: &Bytes, b: &Bytes| a.iter().zip(b).take_while(|(a, b)| a == b).count();
+        let alike = |a: &Bytes, b: &Bytes| kv::engine::common_prefix(a, b);
         // A gap is identified by the span that follows it.
         let gap = |at: usize| (Reverse(alike(&spans[at - 1].1, &spans[at].0)), at);
         let mut gaps: Vec<_> = (1..spans.len()).map(gap).collect();

@@ -266,7 +266,16 @@ impl RecentWrites {
         for ops in batch.ops.chunks(OPS_PER_LOCK) {
             let mut state = self.state();
             self.sweep(&mut state, now);
-            ops.iter().for_each(|op| self.note_op(&mut state, op));
+            // Most keys lie outside all sections, which one search shows for all of them.
+            let meets = |(first, last): (&Bytes, &Bytes)| {
+                let before = state.sections.range::<Bytes, _>(..=last).next_back();
+                before.is_some_and(|(_, section)| *first < section.end)
+            };
+            if kv::keys::bounds(ops.iter().map(|op| &op.key)).is_some_and(meets)
+                || ops.iter().any(|op| op.span_end().is_some())
+            {
+                ops.iter().for_each(|op| self.note_op(&mut state, op));
+            }
         }
         if let Some(Bulk::Ingest(ingested)) = &batch.bulk {
             let (ts, run, mut state) = (ts_of(&ingested.value_prefix), &ingested.run, self.state());

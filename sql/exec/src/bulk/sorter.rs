@@ -42,11 +42,18 @@ impl<'a> Record<'a> {
         Record { key, value: &rest[..value_len], row }
     }
 
+    #[inline]
     fn write(&self, out: &mut Vec<u8>) {
+        out.reserve(self.size());
         let lengths = self.key.len() as u128 | ((self.value.len() as u128) << 32);
         out.extend_from_slice(&(lengths | (u128::from(self.row) << 64)).to_le_bytes());
         out.extend_from_slice(self.key);
-        out.extend_from_slice(self.value);
+        match self.value {
+            // Deletions and the entries of most indexes, for which a copy would be mostly its call.
+            [] => {}
+            [only] => out.push(*only),
+            value => out.extend_from_slice(value),
+        }
     }
 
     fn size(&self) -> usize {
@@ -62,6 +69,16 @@ impl<'a> Record<'a> {
 struct Slot {
     head: (u64, u64),
     offset: usize,
+}
+
+/// Returns eight bytes of a key as a number. Zeros follow the key's end.
+#[inline]
+fn word_at(key: &[u8], at: usize) -> u64 {
+    let rest = key.get(at..).unwrap_or_default();
+    match rest.first_chunk() {
+        Some(word) => u64::from_be_bytes(*word),
+        None => rest.iter().rev().fold(0, |word, byte| word >> 8 | u64::from(*byte) << 56),
+    }
 }
 
 /// Call before reading each of the `unread` slots. It touches several records at once, which overlaps
@@ -105,11 +122,7 @@ impl EntrySorter {
     /// Buffers a record.
     pub fn push(&mut self, record: Record<'_>) {
         let rest = &record.key[self.shared..];
-        let mut head = [0; 16];
-        let length = rest.len().min(head.len());
-        head[..length].copy_from_slice(&rest[..length]);
-        let head = u128::from_be_bytes(head);
-        let head = ((head >> 64) as u64, head as u64);
+        let head = (word_at(rest, 0), word_at(rest, 8));
         self.slots.push(Slot { head, offset: self.buffer.len() });
         record.write(&mut self.buffer);
     }
@@ -160,7 +173,8 @@ impl EntrySorter {
         let mut block = Vec::new();
         for (at, slot) in self.slots.iter().enumerate() {
             touch(&self.buffer, &self.slots[at..]);
-            Record::read(&self.buffer[slot.offset..]).write(&mut block);
+            let packed = &self.buffer[slot.offset..];
+            block.extend_from_slice(&packed[..Record::read(packed).size()]);
             if block.len() >= BLOCK_BYTES || at + 1 == self.slots.len() {
                 run.push((file.append(&block)?, block.len()));
                 pool.count_spilled(block.len());

@@ -30,8 +30,12 @@ const LARGE: u8 = 0xd0;
 
 /// Appends the last `digits` digits of a number.
 pub(super) fn put_digits(out: &mut Vec<u8>, value: u128, digits: usize) {
-    let digit = |at: usize| (value >> (DIGIT_BITS * at) & DIGIT_MASK) as u8 + 1;
-    out.extend((0..digits).rev().map(digit));
+    // Rotating by a constant is much cheaper than a variable shift of 128 bits for each digit.
+    let mut rest = value.rotate_right((DIGIT_BITS * digits) as u32);
+    out.extend((0..digits).map(|_| {
+        rest = rest.rotate_left(DIGIT_BITS as u32);
+        (rest & DIGIT_MASK) as u8 + 1
+    }));
 }
 
 /// Decodes a number of `digits` digits, at most 18, from the bytes that `next` returns.

@@ -78,9 +78,9 @@ impl LockTable {
             loop {
                 let parts = marks.parts(range.start, range.end);
                 // The neighbours with the longest common prefix are the likeliest to share a table.
-                let closest = parts.windows(2).max_by_key(|pair| {
-                    pair[0].end.iter().zip(&pair[1].start).take_while(|(a, b)| a == b).count()
-                });
+                let closest = parts
+                    .windows(2)
+                    .max_by_key(|pair| kv::engine::common_prefix(&pair[0].end, &pair[1].start));
                 let Some(pair) = closest.filter(|_| parts.len() > MAX_MARKS) else { break };
                 marks.set(&pair[0].start, &pair[1].end, mark);
             }
