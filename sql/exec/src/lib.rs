@@ -122,8 +122,10 @@ pub async fn run(
     ctx: &ExecContext<'_>,
     sink: &mut dyn ResultSink,
 ) -> SqlResult<u64> {
+    // The rows of a batch that become values together, and still fit in the processor's cache.
+    const BLOCK_ROWS: usize = 32;
     let mut execution = Execution::new(plan, ctx.eval.memory);
-    let mut buffer = Row::new();
+    let mut block = Vec::new();
     while !execution.is_done() {
         // RETURNING rows may be sent before the writes reach the transaction. A later error voids
         // them.
@@ -138,8 +140,11 @@ pub async fn run(
             match &output {
                 Output::Rows(rows) => sink.row(&rows[at])?,
                 Output::Batch(batch) => {
-                    batch.read_into(at, 0..batch.types().len(), &mut buffer)?;
-                    sink.row(&buffer)?;
+                    if at % BLOCK_ROWS == 0 {
+                        batch.read_rows(at..count.min(at + BLOCK_ROWS), &mut block)?;
+                    }
+                    let width = batch.types().len();
+                    sink.row(&block[at % BLOCK_ROWS * width..][..width])?;
                 }
             }
             if sink.is_full() {

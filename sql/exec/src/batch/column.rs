@@ -319,16 +319,16 @@ pub(crate) fn append_to(rows: &mut [Row], column: &ArrayRef, ty: SqlType) -> Sql
 
 /// Passes the values of some rows to `emit`. It looks at the type only once.
 #[inline]
-fn read_each(
+pub(super) fn read_each(
     column: &ArrayRef,
     ty: SqlType,
     rows: Range<usize>,
     mut emit: impl FnMut(usize, Datum),
 ) -> SqlResult<()> {
-    let nulls = column.nulls();
     macro_rules! each {
         ($array:expr, $datum:expr) => {{
             let array = $array;
+            let nulls = array.nulls();
             for row in rows {
                 let is_null = nulls.is_some_and(|nulls| nulls.is_null(row));
                 emit(row, if is_null { Datum::Null } else { $datum(array.value(row))? });

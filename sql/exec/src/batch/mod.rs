@@ -92,6 +92,18 @@ impl Batch {
         Ok(())
     }
 
+    /// Replaces `values` with those of some rows, row by row. It looks at each column's type once.
+    pub(crate) fn read_rows(&self, rows: Range<usize>, values: &mut Vec<Datum>) -> SqlResult<()> {
+        let width = self.columns.len();
+        values.clear();
+        values.resize_with(rows.len() * width, || Datum::Null);
+        for (slot, (column, ty)) in self.columns.iter().zip(&self.types).enumerate() {
+            let emit = |row, value| values[(row - rows.start) * width + slot] = value;
+            column::read_each(column, *ty, rows.clone(), emit)?;
+        }
+        Ok(())
+    }
+
     /// Every row.
     pub fn rows(&self) -> SqlResult<Vec<Row>> {
         let new = |_| Row::with_capacity(self.columns.len());

@@ -23,7 +23,6 @@ use txn::db::{At, Flush, Validate, WithPolicy, Writers};
 use super::Input;
 use crate::bulk::{SortedWriter, entries};
 use crate::context::Run;
-use crate::store;
 
 /// Rows and search index entries between two checks of the memory.
 const CHECKED_KEYS: usize = 1_000;
@@ -175,36 +174,44 @@ async fn delete_all(
     let mut key = Vec::new();
     let mut value = Vec::new();
     let mut unchecked = 0;
-    while let Some(values) = input.next(&scan, run).await? {
-        for (at, value) in places.iter().zip(values) {
-            if let Some(at) = at {
-                row[*at] = value;
-            }
-        }
-        for (at, index) in table.indexes.iter().enumerate() {
-            if table.holds_rows(index) {
-                writer.push(at, (&store::entry_key(table, index, &row)?, None), count)?;
-            } else if index.is_ordered() {
-                row::encode_index_entry(table, index, &row, (&mut key, &mut value))?;
-                writer.push(at, (&key, None), count)?;
-                if index.stores_include {
-                    writer.push(
-                        table.indexes.len() + at,
-                        (&row::side_key(table, index, &key), None),
-                        count,
-                    )?;
-                }
-            } else {
-                for entry in entries(table, index, &row)? {
-                    writer.push(at, (&entry.key, None), count)?;
-                    unchecked += 1;
+    let mut values = Vec::new();
+    while let Some(batch) = input.next_batch(&scan, false, run).await? {
+        run.ctx.eval.interrupt.spend(batch.len() as u32)?;
+        batch.read_rows(0..batch.len(), &mut values)?;
+        let width = batch.types().len();
+        for number in 0..batch.len() {
+            let values = &mut values[number * width..][..width];
+            for (at, value) in places.iter().zip(values) {
+                if let Some(at) = at {
+                    std::mem::swap(&mut row[*at], value);
                 }
             }
-        }
-        (count, unchecked) = (count + 1, unchecked + 1);
-        if unchecked >= CHECKED_KEYS {
-            unchecked = 0;
-            writer.make_room_behind_rows(run.txn, run.ctx.eval.interrupt).await?;
+            for (at, index) in table.indexes.iter().enumerate() {
+                if table.holds_rows(index) {
+                    row::encode_primary_key(table, index, &row, &mut key)?;
+                    writer.push(at, (&key, None), count)?;
+                } else if index.is_ordered() {
+                    row::encode_index_entry(table, index, &row, (&mut key, &mut value))?;
+                    writer.push(at, (&key, None), count)?;
+                    if index.stores_include {
+                        writer.push(
+                            table.indexes.len() + at,
+                            (&row::side_key(table, index, &key), None),
+                            count,
+                        )?;
+                    }
+                } else {
+                    for entry in entries(table, index, &row)? {
+                        writer.push(at, (&entry.key, None), count)?;
+                        unchecked += 1;
+                    }
+                }
+            }
+            (count, unchecked) = (count + 1, unchecked + 1);
+            if unchecked >= CHECKED_KEYS {
+                unchecked = 0;
+                writer.make_room_behind_rows(run.txn, run.ctx.eval.interrupt).await?;
+            }
         }
     }
     writer.finish(run.txn, run.ctx.eval.interrupt).await?;

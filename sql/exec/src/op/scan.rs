@@ -294,7 +294,7 @@ impl Scan {
                     pushed.note_page(page.len());
                 }
                 started.read = page;
-                if self.skip > 0 {
+                if self.skip > 0 || started.read.is_empty() {
                     let most = usize::try_from(self.skip).unwrap_or(usize::MAX);
                     let skipped = started.read.take(most).len() as u64;
                     self.skip -= skipped;
