@@ -50,6 +50,7 @@ impl Session {
         }
         let text = parsed.as_ref().map_or("", |parsed| parsed.text.as_str());
         let mut read_under = Mutex::default();
+        let mut kept = None;
         let (types, columns) = match statement {
             Statement::Query(insert)
                 if let Some(parsed) = &parsed
@@ -59,9 +60,14 @@ impl Session {
                 (rows.parameters().to_vec(), None)
             }
             Statement::Query(query) => {
-                let plan = self.plan_ahead(query, text, &types, shape).await?;
+                let has_plain_shape = matches!(shape, Shape::Plain);
+                let (plan, is_plain) = self.plan_ahead(query, text, &types, shape).await?;
                 if query.source_map.literal_format.is_some() {
                     read_under = Mutex::new(LiteralContext::of(&plan, self.settings.present()));
+                } else if has_plain_shape && is_plain && plan.parameters == types {
+                    // An execution would find this plan: no type was inferred, and no literal
+                    // depends on the time.
+                    kept = Some(plan.clone());
                 }
                 signature(query, &plan)
             }
@@ -69,13 +75,14 @@ impl Session {
                 let Statement::Query(inner) = &query.statement else {
                     return Err(SqlError::internal("a cursor without a query"));
                 };
-                let plan = self.plan_ahead(inner, &query.text, &types, Shape::WithKeys).await?;
+                let (plan, _) =
+                    self.plan_ahead(inner, &query.text, &types, Shape::WithKeys).await?;
                 (plan.parameters.clone(), None)
             }
             Statement::Explain { statement: inner, .. }
                 if let Statement::Query(query) = &**inner =>
             {
-                let plan = self.plan_ahead(query, text, &types, Shape::Plain).await?;
+                let (plan, _) = self.plan_ahead(query, text, &types, Shape::Plain).await?;
                 (plan.parameters.clone(), columns_of_control(statement))
             }
             other => {
@@ -86,11 +93,11 @@ impl Session {
                 (Vec::new(), columns)
             }
         };
-        Ok(Prepared {
-            since: self.running.started,
-            read_under,
-            ..Prepared::new(parsed, types, columns)
-        })
+        let prepared = Prepared::new(parsed, types, columns);
+        if let Some(plan) = kept {
+            prepared.keep(&plan, Some(self.settings.present()));
+        }
+        Ok(Prepared { since: self.running.started, read_under, ..prepared })
     }
 
     /// Plans a query that does not run yet.
@@ -100,7 +107,7 @@ impl Session {
         text: &str,
         types: &[SqlType],
         shape: Shape,
-    ) -> SqlResult<Arc<Plan>> {
+    ) -> SqlResult<(Arc<Plan>, bool)> {
         self.read_catalog_ahead(&(query, text, types, shape), |cx, (query, text, types, shape)| {
             cx.defer_leaves();
             Box::pin(cx.plan_ahead_as(query, text, types, shape.clone()))

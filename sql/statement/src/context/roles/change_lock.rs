@@ -38,10 +38,10 @@ impl StatementContext<'_> {
         text: &str,
         parameters: &[SqlType],
     ) -> SqlResult<Arc<Plan>> {
-        self.plan_ahead_as(query, text, parameters, Shape::Plain).await
+        Ok(self.plan_ahead_as(query, text, parameters, Shape::Plain).await?.0)
     }
 
-    /// Like [`Self::plan_ahead`], with a choice of output.
+    /// Like [`Self::plan_ahead`], with a choice of output. Also returns whether the plan may be kept.
     #[txn::boxed]
     pub async fn plan_ahead_as(
         &mut self,
@@ -49,9 +49,9 @@ impl StatementContext<'_> {
         text: &str,
         parameters: &[SqlType],
         shape: Shape,
-    ) -> SqlResult<Arc<Plan>> {
+    ) -> SqlResult<(Arc<Plan>, bool)> {
         let mark = self.open.catalog.mark_locks();
-        let (plan, _) = self.plan_shaped(query, text, parameters, shape).await?;
+        let (plan, is_plain) = self.plan_shaped(query, text, parameters, shape).await?;
         match self.check_needs(&plan).await {
             // The role may get the privilege in time. Each execution acquires its tables again.
             Err(error) if error.state == SqlState::INSUFFICIENT_PRIVILEGE => {
@@ -61,7 +61,7 @@ impl StatementContext<'_> {
             // The execution reports any other error.
             _ => {}
         }
-        Ok(plan)
+        Ok((plan, is_plain))
     }
 
     /// Acquires an object's schema lock for a change that `check` permits.
