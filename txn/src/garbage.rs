@@ -237,10 +237,6 @@ fn due_pass(range: &HeldRange, target: Timestamp, age: Duration, segment: u64) -
         return has_erased(range, target).then_some(Pass::Erased);
     }
     let periods = (range.size.data.unsigned_abs() / SCAN_BYTES).clamp(1, SCAN_PERIODS_MAX);
-    if from_ms == 0 && periods > 1 {
-        // The range is new, so a scan would find nothing old. Its first threshold starts the pause.
-        return Some(Pass::Erased);
-    }
     // The ranges take turns.
     let scan = |ms: u64| (ms / long_ms + range.descriptor.range_id % periods) / periods;
     let is_scan_due = scan(from_ms) != scan(target.wall_ms());
@@ -274,18 +270,16 @@ mod tests {
     #[test]
     fn few_changes_seldom_cause_a_scan_of_a_large_range() {
         let at = |hours: u64| Timestamp::ZERO.saturating_add(Duration::from_secs(3_600 * hours));
-        let due = |start: u64, pass: u64, hours: u64| {
+        let passes = (0..1_024).map(|pass| {
             let range = HeldRange {
                 descriptor: Arc::default(),
-                gc_threshold: at(start + 5 * pass),
+                gc_threshold: at(5 * pass),
                 size: Size { data: 4 << 30, history: 100, intents: 0 },
                 spans: Arc::default(),
                 applied_index: 0,
             };
-            let target = at(start + 5 * pass + hours);
-            due_pass(&range, target, Duration::from_secs(3_600), 64 << 20).unwrap()
-        };
-        assert_eq!((0..1_024).filter(|pass| due(256, *pass, 5) == Pass::Whole).count(), 20);
-        assert_eq!(due(0, 0, 500_000), Pass::Erased, "the first pass of a new range");
+            due_pass(&range, at(5 * pass + 5), Duration::from_secs(3_600), 64 << 20).unwrap()
+        });
+        assert_eq!(passes.filter(|pass| *pass == Pass::Whole).count(), 20);
     }
 }
